@@ -5,8 +5,8 @@
 //! second start reuses what is there.
 
 mod cache;
-mod debian;
 mod golang;
+mod packages;
 mod program;
 mod version;
 
@@ -21,6 +21,7 @@ pub use program::Program;
 use crate::process::{Launch, Process, tail};
 use crate::progress::{Progress, human};
 use cache::Place;
+use packages::Registry;
 use program::Origin;
 
 /// Longest time that building programs may take: the slowest take ten minutes on two cores.
@@ -63,15 +64,16 @@ impl Search {
         let mut search = Self { paths: BTreeMap::new(), missing: Vec::new(), notes: Vec::new() };
         for origin in Origin::ALL.into_iter().filter(|origin| programs.iter().any(|one| one.origin() == *origin)) {
             // All that come from there, asked for or not, so that whoever asks next finds the same build.
-            let mut absent = Vec::new();
+            let mut absent: BTreeMap<Option<Registry>, Vec<Program>> = BTreeMap::new();
             for program in origin.programs() {
                 match version::installed(program, &mut search.notes) {
                     Some(path) => drop(search.paths.insert(program, path)),
-                    None => absent.push(program),
+                    None => absent.entry(Registry::of(program)).or_default().push(program),
                 }
             }
-            if absent.iter().any(|program| programs.contains(program)) {
-                let place = Place::of(origin, absent)?;
+            absent.retain(|_, together| together.iter().any(|program| programs.contains(program)));
+            for (registry, together) in absent.into_iter().rev() {
+                let place = Place::of(origin, registry, together)?;
                 search.paths.extend(place.paths());
                 if !place.is_filled() {
                     search.missing.push(place);

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail};
 
 use super::cache::Place;
-use super::{Origin, Program, run_build};
+use super::{Origin, Program, Registry, run_build};
 use crate::process::{Launch, find_on_path, tail};
 use crate::progress::{Progress, human};
 
@@ -29,7 +29,7 @@ const MEMORY: [(&str, &str); 2] = [("GOGC", "off"), ("GOMEMLIMIT", "1500MiB")];
 
 /// Compiles the programs into a folder.
 pub(super) async fn build(place: &Place, into: &Path, progress: &Progress) -> Result<()> {
-    let names = place.programs.iter().map(|program| program.name()).collect::<Vec<_>>().join(", ");
+    let names = place.names();
     let Some(go) = find_on_path("go") else {
         bail!(
             "Go is needed to build {names} and is not on the PATH: install it from https://go.dev/dl, or set \
@@ -43,8 +43,11 @@ pub(super) async fn build(place: &Place, into: &Path, progress: &Progress) -> Re
         MEMORY.iter().fold(launch, |launch, (key, value)| launch.env(key, value))
     };
     let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1));
-    let minutes = place.origin.core_minutes().div_ceil(cores);
+    let minutes = place.origin.core_minutes(&place.programs).div_ceil(cores);
     progress.line(format!("building {names} from Go modules; only once, about {minutes} min with {cores} cores"));
+    if place.programs.contains(&Program::KubeApiserver) && Registry::of(Program::KubeApiserver).is_none() && !is_asked_for() {
+        progress.line("with micromamba, mamba or conda on the PATH, most of them would be downloaded instead");
+    }
     let (flags, packages) = (flags(place.origin, &place.programs), packages(place.origin));
     let log = into.join("build.log");
     // Listing them also downloads what is missing.

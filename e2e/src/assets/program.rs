@@ -1,5 +1,7 @@
 //! The programs that there are, each with its version and its origin.
 
+use super::Registry;
+
 /// A program that control planes, metrics or tests need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Program {
@@ -119,7 +121,7 @@ impl Program {
     pub(super) fn oldest(self) -> (u32, u32) {
         match self {
             Self::Etcd => (3, 6),
-            Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler | Self::Kubectl => (1, 36),
+            Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler | Self::Kubectl => (1, 34),
             Self::Kwok => (0, 8),
             Self::Helm => (4, 0),
             Self::Prometheus | Self::Promtool => (2, 42),
@@ -141,6 +143,20 @@ impl Program {
             Self::Helm => &["version", "--short"],
             Self::Crane => &["version"],
             _ => &["--version"],
+        }
+    }
+
+    /// The package that has it compiled. Those of etcd are too old for an API server, kwok has none, and Debian's
+    /// Alertmanager runs only where it is installed.
+    pub(super) fn package(self) -> Option<(Registry, &'static str)> {
+        match self {
+            Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler => {
+                Some((Registry::CondaForge, "kubernetes-server=1.34.3"))
+            }
+            Self::Kubectl => Some((Registry::CondaForge, "kubernetes-client=1.34.3")),
+            Self::Helm => Some((Registry::CondaForge, "kubernetes-helm=4.2.0")),
+            Self::Prometheus | Self::Promtool => Some((Registry::Debian, "prometheus")),
+            _ => None,
         }
     }
 
@@ -197,20 +213,16 @@ impl Origin {
         }
     }
 
-    /// Debian's package that has all of it, in `/usr/bin`. That of Alertmanager runs only where it is installed.
-    pub(super) fn debian(self) -> Option<&'static str> {
-        (self == Self::Prometheus).then_some("prometheus")
-    }
-
     /// True if each of its programs is compiled by itself, into a file of its name.
     pub(super) fn has_several(self) -> bool {
         matches!(self, Self::Prometheus | Self::Flux)
     }
 
-    /// Minutes of one processor core that compiling it takes from nothing, as measured.
-    pub(super) fn core_minutes(self) -> u32 {
+    /// Minutes of one processor core that compiling these of its programs takes from nothing, as measured.
+    pub(super) fn core_minutes(self, programs: &[Program]) -> u32 {
         match self {
-            Self::Kubernetes => 14,
+            Self::Kubernetes if programs.contains(&Program::KubeApiserver) => 14,
+            Self::Kubernetes => 4,
             Self::Prometheus => 7,
             Self::Alertmanager => 2,
             Self::Flux => 12,

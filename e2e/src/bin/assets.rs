@@ -12,11 +12,8 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<ExitCode> {
-    // Flux and Argo CD take long to compile, and only `make test-others` runs them.
-    let programs: Vec<Program> = Program::ALL
-        .into_iter()
-        .filter(|one| !Program::FLUX.contains(one) && !Program::ARGO_CD.contains(one))
-        .collect();
+    // All others take long to compile, and only `make test-others` runs them.
+    let programs = [&Program::CLUSTERS[..], &[Program::Prometheus, Program::Promtool, Program::Alertmanager]].concat();
     let assets = Assets::ensure(&programs, &Progress::stderr()).await?;
     for program in programs {
         println!("{}", assets.path(program).display());
