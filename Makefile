@@ -28,19 +28,22 @@ pictures: ## The dashboard's pictures in the docs, anew
 	@mkdir -p docs/images
 	PICTURES='$(CURDIR)/docs/images' $(CARGO) test --workspace --locked --test clusters -- dashboard past
 
-# "All targets" are those that plain `cargo test` runs, and the tests on clusters are none of them.
+# "All targets" are those that plain `cargo test` runs, and the tests on clusters are none of them. Tools are built
+# with the features of the whole workspace, which the tests need anyway.
 verify: ## Format, lints, generated files, purity, sources and licences of crates, a test for each rule; changes nothing
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- --deny warnings
 	$(CARGO) clippy --workspace --test clusters --test addons --test flux --test argo_cd --test collector --test inventories --locked -- --deny warnings
-	$(CARGO) run --quiet --locked --package crds --bin crdgen -- --check deploy/crds
+	$(CARGO) build --quiet --locked --workspace --bin crdgen --bin release
+	$(TARGET)/debug/crdgen --check deploy/crds
 	scripts/purity
 	scripts/rules
-	$(CARGO) run --quiet --locked --package release -- dependencies
+	$(TARGET)/debug/release dependencies
 
 fix: ## Formats, and generates deploy/crds anew
 	$(CARGO) fmt --all
-	$(CARGO) run --quiet --locked --package crds --bin crdgen -- deploy/crds
+	$(CARGO) build --quiet --locked --workspace --bin crdgen
+	$(TARGET)/debug/crdgen deploy/crds
 
 images: ## Images of controller and agent, as docker load and crane push take them, to target/images
 	$(CARGO) run --quiet --locked --package release -- images target/images
@@ -87,7 +90,7 @@ bench-fleet: ## What measuring 500 members costs a real controller, with fake ag
 	$(CARGO) build --release --workspace --locked --example bench_fleet
 	'$(TARGET)/release/examples/bench_fleet' $(ARGS)
 
-bench-dashboard: ## What the dashboard of 2,000 members weighs, how soon it is seen, what a viewer costs; ARGS=MEMBERS for another number
+bench-dashboard: ## What the dashboard of 10,000 members weighs, how soon it is seen, what a viewer costs; ARGS=MEMBERS for another number
 	$(CARGO) build --release --workspace --bins --locked
 	$(CARGO) build --release --workspace --locked --example bench_dashboard
 	'$(TARGET)/release/examples/bench_dashboard' $(ARGS)

@@ -109,6 +109,7 @@ impl Keeper {
     pub async fn run(self) {
         let mut said = None;
         loop {
+            let lease = self.next_lease();
             match self.look().await {
                 Ok(()) => said = None,
                 Err(error) => {
@@ -119,7 +120,24 @@ impl Keeper {
                     }
                 }
             }
-            tokio::time::sleep(self.pause()).await;
+            tokio::select! {
+                () = tokio::time::sleep(self.pause()) => {}
+                () = lease => {}
+            }
+        }
+    }
+
+    /// Waits until this pod gains a Lease that it doesn't hold at the call: a new token may be waiting for it.
+    fn next_lease(&self) -> impl Future<Output = ()> {
+        let awaited = match &self.source {
+            Source::Hub(enrolled) if !enrolled.held.now() => Some(enrolled.held.clone()),
+            Source::Hub(_) | Source::Folder(_) => None,
+        };
+        async move {
+            match awaited {
+                Some(mut held) => held.gained().await,
+                None => std::future::pending().await,
+            }
         }
     }
 

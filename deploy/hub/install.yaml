@@ -101,6 +101,7 @@ data:
       agentImage: "registry.example.com/cluster-agent:0.1.0"
     store:
       cluster: "rollout"
+      statefulSet: global-controller
       replicas:
       - id: global-controller-0
         number: 1
@@ -369,6 +370,14 @@ rules:
   verbs:
   - create
 - apiGroups:
+  - apps
+  resourceNames:
+  - global-controller
+  resources:
+  - statefulsets/scale
+  verbs:
+  - get
+- apiGroups:
   - ''
   resourceNames:
   - rollout-replica-authorities
@@ -564,10 +573,14 @@ spec:
       containers:
       - args:
         - serve
-        - --config=/etc/global-controller/config/config.yaml
+        - --config=$(CONTROLLER_CONFIG)
         - --id=$(CONTROLLER_ID)
         - --address=$(POD_IP)
         env:
+        - name: CONTROLLER_CONFIG
+          value: /etc/global-controller/config/config.yaml
+        - name: TMPDIR
+          value: /var/lib/global-controller
         - name: CONTROLLER_ID
           valueFrom:
             fieldRef:
@@ -635,7 +648,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: global-controller
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:

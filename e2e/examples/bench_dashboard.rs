@@ -1,29 +1,31 @@
 //! The dashboard of a large fleet: how much is sent before it is seen, how long that takes, and what one more viewer costs.
 //!
 //! `make bench-dashboard`. A hub, one real controller as it is delivered, fake agents (they answer at once, and there is
-//! no cluster behind them) of 2,000 members or as many as the first argument says, and a real Chromium. `PICTURES` names
-//! a folder for pictures of the page, in both themes and as wide as a phone.
+//! no cluster behind them) of 10,000 members or as many as the first argument says, and a real Chromium. `PICTURES` names
+//! a folder for pictures of the pages, in both themes and as wide as a phone.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 #[path = "../tests/clusters/common/browser.rs"]
 mod browser;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use browser::{Browser, Theme};
-use e2e::harness::TestFolder;
+use e2e::harness::{TestFolder, wait_for};
 use e2e::playground::{Options, Playground};
 use e2e::process::processor_seconds;
 use e2e::progress::Progress;
-use serde_json::json;
 use tokio::time::sleep;
 
-const MEMBERS: usize = 2_000;
+const MEMBERS: usize = 10_000;
 const PATIENCE: Duration = Duration::from_mins(5);
+/// First views in each theme, each in a browser of its own.
+const VIEWS: usize = 3;
 /// Pages that look at once.
-const VIEWERS: u32 = 20;
-const WATCHED: Duration = Duration::from_secs(20);
+const VIEWERS: u32 = 200;
+const WATCHED: Duration = Duration::from_secs(30);
 
 const ROLLOUT: &str = r#"apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
@@ -37,41 +39,41 @@ spec:
 #[tokio::main]
 async fn main() {
     let members = std::env::args().nth(1).map_or(MEMBERS, |text| text.parse().expect("a number of members"));
+    mutual_tls::raise_open_files();
     let folder = TestFolder::new("bench-dashboard").unwrap();
     let mut playground = Playground::up(Options::new(folder.path(), 1, 1), Progress::stderr()).await.unwrap();
+    let began = Instant::now();
     playground.add_fakes(members).await.unwrap();
-    assert!(playground.kubectl().apply(ROLLOUT).await.unwrap().success);
-    let address = playground.state().dashboard.unwrap();
+    println!(
+        "{members} members have joined after {:.0?}, of which the controller worked {:.0} s",
+        began.elapsed(),
+        worked(&playground)
+    );
 
-    let seen = "return document.querySelector('[data-rollout=checkout]') !== null
-        && !document.getElementById('fleet-section').hidden && document.querySelector('tr[data-member]') !== null;";
-    let first = Browser::open(folder.path()).await;
-    first.page.goto(&address).await.unwrap();
-    first.until("the rollout and the fleet", seen).await;
-    for (theme, word) in [(Theme::Light, "light"), (Theme::Dark, "dark")] {
-        let browser = Browser::open_with(folder.path(), theme).await;
-        let began = Instant::now();
-        browser.page.goto(&address).await.unwrap();
-        while browser.run(seen).await.unwrap() != json!(true) {
-            sleep(Duration::from_millis(10)).await;
+    let (began, before, kubectl) = (Instant::now(), worked(&playground), playground.kubectl());
+    assert!(kubectl.apply(ROLLOUT).await.unwrap().success);
+    wait_for("the first wave", PATIENCE, || async {
+        let reason = kubectl.ok(&["get", "csro", "checkout", "-o=jsonpath={.status.waitingOn.reason}"]).await?;
+        Ok(if reason == "Pause" { Ok(()) } else { Err(reason) })
+    })
+    .await
+    .unwrap();
+    println!(
+        "a tenth of them is updated after {:.0?}, of which the controller worked {:.0} s",
+        began.elapsed(),
+        worked(&playground) - before
+    );
+
+    let address = playground.state().dashboard.unwrap();
+    for theme in [Theme::Light, Theme::Dark] {
+        for view in 1..=VIEWS {
+            let browser = first_view(folder.path(), theme, &address).await;
+            if view == VIEWS {
+                look_at_pages(&browser, &format!("{members}-{theme:?}").to_lowercase()).await;
+            }
+            browser.page.clone().close().await.unwrap();
         }
-        let sizes = "return performance.getEntriesByType('resource').concat(performance.getEntriesByType('navigation'))
-            .reduce((sum, one) => sum + one.transferSize, 0);";
-        let page = browser.run(sizes).await.unwrap();
-        println!(
-            "{word}: everything is seen after {:.2} s; the page itself is {page} bytes",
-            began.elapsed().as_secs_f64()
-        );
-        for (width, device) in [(1280, "wide"), (390, "phone")] {
-            browser.page.set_window_size(width, 900).await.unwrap();
-            browser.save_picture(&format!("fleet-{members}-{device}-{word}")).await;
-        }
-        let faults = browser.faults(word).await;
-        assert!(faults.is_empty(), "{faults:#?}");
-        browser.page.clone().close().await.unwrap();
     }
-    first.page.clone().close().await.unwrap();
-    drop(first);
 
     let address = format!("{}/api/v1/events", address.trim_end_matches('/'));
     let client = reqwest::Client::builder().tls_certs_only([]).build().unwrap();
@@ -95,6 +97,44 @@ async fn main() {
     playground.stop().await;
 }
 
+/// Opens the page with an empty cache, and prints when rollout, grid and table were painted, by the browser's own clock.
+async fn first_view(folder: &Path, theme: Theme, address: &str) -> Browser {
+    let browser = Browser::open_with(folder, theme).await;
+    // The browser's own start is not the page's.
+    sleep(Duration::from_secs(3)).await;
+    browser.page.goto(address).await.unwrap();
+    let painted = "const [done] = arguments;
+        const isThere = () => ['[data-rollout]', '#groups canvas', 'tr[data-member]'].every((one) => document.querySelector(one));
+        const frame = () => requestAnimationFrame(() => isThere() ? setTimeout(() => done(Math.round(performance.now()))) : frame());
+        frame();";
+    let millis = browser.page.execute_async(painted, vec![]).await.unwrap();
+    let sizes = "return performance.getEntriesByType('resource').concat(performance.getEntriesByType('navigation'))
+        .reduce((sum, one) => sum + one.transferSize, 0);";
+    println!(
+        "{theme:?}: everything is painted after {millis} ms; the page itself is {} bytes",
+        browser.run(sizes).await.unwrap()
+    );
+    browser
+}
+
+/// Checks the fleet's page and that of the run, wide and on a phone, and saves their pictures.
+async fn look_at_pages(browser: &Browser, name: &str) {
+    for page in ["fleet", "run"] {
+        if page == "run" {
+            browser.run("document.querySelector('[data-rollout] .card-foot a').click();").await.unwrap();
+            browser.until("the run", "return document.querySelector('#run-timeline [data-stage]') !== null;").await;
+        }
+        for (width, device) in [(1280, "wide"), (390, "phone")] {
+            browser.page.set_window_size(width, 1300).await.unwrap();
+            // The grid follows the width with the next second.
+            sleep(Duration::from_millis(1500)).await;
+            let name = format!("{page}-{name}-{device}");
+            browser.save_picture(&name).await;
+            assert_eq!(browser.faults(&name).await, [""; 0]);
+        }
+    }
+}
+
 async fn look(client: reqwest::Client, address: String) {
     let mut response = client.get(address).header("accept-encoding", "gzip").send().await.unwrap();
     while let Ok(Some(_)) = response.chunk().await {}
@@ -102,8 +142,13 @@ async fn look(client: reqwest::Client, address: String) {
 
 /// The part of a core that the controller uses, in percent.
 async fn watch(playground: &Playground) -> f64 {
-    let controller = playground.pid("controller-1").unwrap().expect("a controller that runs").to_string();
-    let (began, processor) = (Instant::now(), processor_seconds(&controller).unwrap());
+    let (began, before) = (Instant::now(), worked(playground));
     sleep(WATCHED).await;
-    100.0 * (processor_seconds(&controller).unwrap() - processor) / began.elapsed().as_secs_f64()
+    100.0 * (worked(playground) - before) / began.elapsed().as_secs_f64()
+}
+
+/// The seconds of processor time that the controller has used.
+fn worked(playground: &Playground) -> f64 {
+    let controller = playground.pid("controller-1").unwrap().expect("a controller that runs");
+    processor_seconds(&controller.to_string()).unwrap()
 }

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
+use tokio::sync::OnceCell;
 
 pub use commands::REAL_NODE;
 
@@ -60,7 +61,6 @@ pub struct Spec {
 }
 
 /// A cluster of our own. Dropping it kills its processes.
-#[derive(Debug)]
 pub struct ControlPlane {
     name: String,
     role: Role,
@@ -68,6 +68,7 @@ pub struct ControlPlane {
     kubectl: PathBuf,
     server: Server,
     parts: Vec<Arc<Part>>,
+    client: OnceCell<Client>,
     _ports: Vec<Port>,
 }
 
@@ -102,15 +103,18 @@ impl ControlPlane {
             parts: parts(assets, spec, &numbers, &server, &kubeconfig),
             kubeconfig,
             server,
+            client: OnceCell::new(),
             _ports: vec![client, peer, secure],
         })
     }
 
     /// Starts its parts, those that others need first, and waits until they are ready.
     pub async fn start(&self) -> Result<()> {
+        let turn = crate::room::turn_to_start().await;
         for part in &self.parts {
             part.start().await.with_context(|| format!("failed to start {}", part.name()))?;
         }
+        drop(turn);
         if let Role::Member { nodes } = self.role {
             self.create_nodes(nodes).await?;
         }
@@ -160,9 +164,9 @@ impl ControlPlane {
         Kubectl::new(&self.kubectl, &self.kubeconfig)
     }
 
-    /// A client with its administrator's rights.
+    /// A client with its administrator's rights. All callers share its connections: a handshake costs more than most requests.
     pub async fn client(&self) -> Result<Client> {
-        cluster_client::client(&self.kubeconfig).await
+        self.client.get_or_try_init(|| cluster_client::client(&self.kubeconfig)).await.cloned()
     }
 
     async fn create_nodes(&self, count: u32) -> Result<()> {
@@ -188,6 +192,12 @@ impl ControlPlane {
             Ok(if ready >= count as usize { Ok(()) } else { Err(format!("{ready} are ready")) })
         })
         .await
+    }
+}
+
+impl std::fmt::Debug for ControlPlane {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ControlPlane").field("name", &self.name).field("parts", &self.parts).finish_non_exhaustive()
     }
 }
 

@@ -17,8 +17,10 @@ use crate::cluster_client::{self, WorkloadView};
 use crate::control_plane::{ControlPlane, Role, Spec};
 use crate::progress::{Progress, human};
 
-/// Pause between two looks at a condition.
+/// The shortest pause between two looks at a condition.
 const POLL: Duration = Duration::from_millis(100);
+/// The longest pause, after a look that took long: one that starts kubectl would else take a whole core.
+const LONGEST_POLL: Duration = Duration::from_millis(500);
 
 /// Waits until `look` says `Ok(Ok(value))`. What it says instead, `Ok(Err(state))` or an error (a server may be
 /// down for a while), is shown when `deadline` has passed.
@@ -30,6 +32,7 @@ where
     let started = Instant::now();
     let mut state = "nothing was seen".to_owned();
     loop {
+        let looked_at = Instant::now();
         let left = deadline.saturating_sub(started.elapsed());
         match tokio::time::timeout(left, look()).await {
             Ok(Ok(Ok(value))) => return Ok(value),
@@ -40,7 +43,7 @@ where
         if started.elapsed() >= deadline {
             bail!("waited {} for {what}, in vain; in the end: {state}", human(deadline));
         }
-        sleep(POLL).await;
+        sleep((2 * looked_at.elapsed()).clamp(POLL, LONGEST_POLL)).await;
     }
 }
 

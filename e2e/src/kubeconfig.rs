@@ -26,7 +26,7 @@ pub struct Server {
     pub ca: String,
 }
 
-/// Writes a kubeconfig that needs no other file.
+/// Writes a kubeconfig that needs no other file, and can be merged with those of other clusters.
 pub fn write(path: &Path, cluster: &str, server: &Server, user: &User) -> Result<()> {
     let user = match user {
         User::Certificate(pair) => json!({
@@ -42,8 +42,8 @@ pub fn write(path: &Path, cluster: &str, server: &Server, user: &User) -> Result
             "server": server.url,
             "certificate-authority-data": base64(&server.ca)?,
         }}],
-        "users": [{"name": "user", "user": user}],
-        "contexts": [{"name": cluster, "context": {"cluster": cluster, "user": "user"}}],
+        "users": [{"name": cluster, "user": user}],
+        "contexts": [{"name": cluster, "context": {"cluster": cluster, "user": cluster}}],
         "current-context": cluster,
     });
     write_secret(path, &crds::yaml::to_string(&config).context("failed to write a kubeconfig")?)

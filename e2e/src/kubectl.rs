@@ -91,6 +91,8 @@ impl Kubectl {
         let mut command = Command::new(&self.program);
         command.arg("--kubeconfig").arg(&self.kubeconfig);
         command.args(arguments).env("PATH", &self.path).env("KUBECACHEDIR", &self.cache);
+        // It ends within moments, so collecting its garbage is work for nothing.
+        command.env("GOGC", "off").env("GOMEMLIMIT", "300MiB");
         command.env_remove("KUBECONFIG").kill_on_drop(true);
         command
     }
@@ -118,6 +120,12 @@ impl Kubectl {
         let answer = self.ok_with_input(&["apply", "--server-side", "--force-conflicts", "-f", "-"], yaml).await?;
         keep(yaml);
         Ok(answer)
+    }
+
+    /// Applies the objects that every fleet begins with. To check their fields, which the tests of the charts do, the API
+    /// server would first describe all its types.
+    pub(crate) async fn set_up(&self, yaml: &str) -> Result<String> {
+        self.ok_with_input(&["apply", "--server-side", "--force-conflicts", "--validate=false", "-f", "-"], yaml).await
     }
 
     /// Plain `kubectl apply` of a text; refusal is an answer.

@@ -9,9 +9,9 @@
 
 mod environment;
 mod files;
-mod forwarding;
 pub mod images;
 mod pod;
+mod streaming;
 mod surroundings;
 
 use std::collections::BTreeMap;
@@ -29,12 +29,12 @@ use tokio::task::JoinHandle;
 
 use crate::control_plane::{ControlPlane, REAL_NODE, Role};
 use crate::kubeconfig::Server;
-use forwarding::Forwarding;
 use pod::Running;
+use streaming::StreamingServer;
 use surroundings::Surroundings;
 
 /// The time between two looks at the pods.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The images that nodes can run: the archive of each, by its full name.
 pub type Images = BTreeMap<String, PathBuf>;
@@ -43,7 +43,7 @@ pub type Images = BTreeMap<String, PathBuf>;
 #[derive(Debug)]
 pub struct Node {
     task: JoinHandle<()>,
-    _forwarding: Forwarding,
+    _streaming: StreamingServer,
 }
 
 /// What every pod of a node has in common.
@@ -79,9 +79,9 @@ impl Node {
         for folder in [&host.dir, &host.logs] {
             fs::create_dir_all(folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;
         }
-        let forwarding = Forwarding::start(plane, &host.dir, &host.logs).await?;
-        register(&client, name, plane.role() != Role::Bare, forwarding.port.number()).await?;
-        Ok(Self { task: tokio::spawn(run(Arc::new(host))), _forwarding: forwarding })
+        let streaming = StreamingServer::start(plane, &host.dir, &host.logs).await?;
+        register(&client, name, plane.role() != Role::Bare, streaming.port.number()).await?;
+        Ok(Self { task: tokio::spawn(run(Arc::new(host))), _streaming: streaming })
     }
 }
 

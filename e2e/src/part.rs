@@ -17,6 +17,8 @@ const READY_DEADLINE: Duration = Duration::from_mins(3);
 const READY_POLL: Duration = Duration::from_millis(100);
 /// Deadline of one such question.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
+/// Deadline of a question that is asked only once. It ends what hangs, and measures nothing: the machine may be busy.
+const ANSWER_DEADLINE: Duration = Duration::from_mins(1);
 /// Time that a part may take to end before it is killed: etcd and the API server need about a second.
 const STOP_GRACE: Duration = Duration::from_secs(10);
 /// Lines of the log that an error shows.
@@ -77,7 +79,7 @@ impl Part {
         let Ready::Http { url, ca } = &self.ready else { bail!("{} listens nowhere for operations", self.name) };
         let mut url = reqwest::Url::parse(url).with_context(|| format!("\"{url}\" is no URL"))?;
         url.set_path(path);
-        Ok(http_client(ca.as_deref())?.get(url).send().await?)
+        Ok(http_client(ca.as_deref())?.get(url).timeout(ANSWER_DEADLINE).send().await?)
     }
 
     /// Path of the part's log.

@@ -190,7 +190,7 @@ impl Playground {
             traffic: fleet.metrics.as_ref().map(|metrics| &metrics.traffic),
         };
         self.tasks.extend(fakes::start(count, &around).await?);
-        fleet.await_reachable(fleet.members.len() + count).await?;
+        fakes::await_heard(count, &fleet.hub).await?;
         fleet.progress.line(format!("fake agents heard of: {count}"));
         Ok(())
     }

@@ -103,6 +103,17 @@ impl Launch {
         text
     }
 
+    /// The command with its variables, as a shell script that passes its own arguments on.
+    pub fn script(&self) -> String {
+        let unset =
+            self.environment.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| format!("--unset={key}"));
+        let set = self.environment.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?)));
+        let arguments = self.arguments.iter().map(|argument| argument.to_string_lossy().into_owned());
+        let words = unset.chain(set).chain([self.program.display().to_string()]).chain(arguments);
+        let quoted: Vec<String> = words.map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
+        format!("exec env {} \"$@\"\n", quoted.join(" "))
+    }
+
     fn command(&self) -> Command {
         let mut command = match setpriv() {
             Some(setpriv) => {

@@ -4,19 +4,18 @@ use std::io::Write as _;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// Mebibytes that a cluster takes, with its API server, database, controllers and agent.
 const CLUSTER_MEBIBYTES: u64 = 600;
-/// The number of clusters that one core can run. Each takes a tenth of the core even when it is idle; with more of
-/// them, the tests themselves would hardly get on.
-const CLUSTERS_PER_CORE: usize = 4;
+/// The number of clusters that one core can run. An idle one takes 3 % of the core, and one in a test a tenth; with
+/// more of them, the tests themselves would hardly get on.
+const CLUSTERS_PER_CORE: usize = 7;
 
 /// The clusters that this machine can run at a time. They are counted in this process alone: two test programs that run at
 /// the same time don't know of each other's clusters.
 static CAPACITY: LazyLock<Capacity> = LazyLock::new(|| {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let all = capacity(cores, free_mebibytes());
+    let all = capacity(cores(), free_mebibytes());
     Capacity { free: Arc::new(Semaphore::new(all)), all }
 });
 
@@ -53,6 +52,17 @@ pub async fn take(clusters: usize) -> Room {
     Room { clusters, since: Instant::now(), _permits: permits }
 }
 
+/// Waits for a turn to start a cluster. A start takes a core for four seconds: a dozen at once would end no sooner, and
+/// keep the fleets that run from their heartbeats.
+pub(crate) async fn turn_to_start() -> Option<SemaphorePermit<'static>> {
+    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(cores()));
+    TURNS.acquire().await.ok()
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 fn capacity(cores: usize, free_mebibytes: u64) -> usize {
     let by_memory = usize::try_from(free_mebibytes / CLUSTER_MEBIBYTES).unwrap_or(usize::MAX);
     by_memory.min(cores * CLUSTERS_PER_CORE).max(1)
@@ -72,7 +82,7 @@ mod tests {
 
     #[test]
     fn neither_cores_nor_memory_are_overbooked() {
-        assert_eq!(capacity(2, 20_000), 8);
+        assert_eq!(capacity(2, 20_000), 14);
         assert_eq!(capacity(8, 6_000), 10);
         assert_eq!(capacity(1, 100), 1, "one cluster is always tried");
     }

@@ -83,7 +83,7 @@ struct Teller {
 
 impl Teller {
     async fn run(mut self) {
-        let mut changes = self.world.bus.subscribe();
+        let mut changes = self.world.pictures.bus.subscribe();
         // What was over for the leader before must not be told as if it lasted.
         self.world.catch_up().await;
         self.await_hub().await;
@@ -99,10 +99,10 @@ impl Teller {
             let now = Instant::now();
             let refresh = refresh_at <= now;
             if refresh {
-                refresh_at = now + self.world.settings().alerts.resend;
+                refresh_at = now + self.world.pictures.settings().alerts.resend;
             }
             self.follow_settings();
-            if self.picture.update(&self.world, &dirty, refresh) || dirty.everything || refresh {
+            if self.picture.update(&self.world.pictures, &dirty, refresh) || dirty.everything || refresh {
                 self.tell();
             }
         }
@@ -110,14 +110,14 @@ impl Teller {
 
     async fn await_hub(&self) {
         let patience = Instant::now() + LIST_PATIENCE;
-        while !self.world.hub().is_complete() && Instant::now() < patience {
+        while !self.world.pictures.hub().is_complete() && Instant::now() < patience {
             tokio::time::sleep(INCOMPLETE_PAUSE).await;
         }
     }
 
     /// Begins to tell receivers that are new in the configuration, or changed in it, and leaves the others alone.
     fn follow_settings(&mut self) {
-        let settings = self.world.settings();
+        let settings = self.world.pictures.settings();
         let wanted = &settings.alerts.alertmanagers;
         let (figures, tasks) = (&self.world.metrics.alerts, &mut self.tasks);
         self.listeners.retain(|(listener, task)| {
@@ -151,9 +151,9 @@ impl Teller {
     }
 
     fn tell(&self) {
-        let settings = self.world.settings();
+        let settings = self.world.pictures.settings();
         let told = Told {
-            alerts: self.picture.alerts(&self.world.incidents.alerts(), &settings.alerts.labels),
+            alerts: self.picture.alerts(&self.world.pictures.incidents.alerts(), &settings.alerts.labels),
             external_url: settings.alerts.external_url.clone(),
             resend: settings.alerts.resend,
         };

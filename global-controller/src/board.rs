@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crds::Leader;
+use federated_store::Leadership;
 use rollout_core::{Map, MemberFacts};
 use serde::Serialize;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,7 @@ pub(crate) use views::{ClusterView, RolloutView};
 
 use crate::bus::Dirty;
 use crate::clock;
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// Changes that come together are shown together.
 const GATHER: Duration = Duration::from_millis(100);
@@ -54,15 +55,22 @@ struct Shown {
 
 /// The rollouts and members that people are shown, kept up to date.
 pub(crate) struct Board {
-    world: Arc<World>,
+    pictures: Arc<Pictures>,
+    leadership: watch::Receiver<Leadership>,
     fleet: String,
     shown: Mutex<Shown>,
     updates: broadcast::Sender<Update>,
 }
 
 impl Board {
-    pub fn new(world: Arc<World>, fleet: String) -> Arc<Self> {
-        Arc::new(Self { world, fleet, shown: Mutex::default(), updates: broadcast::Sender::new(UPDATES) })
+    pub fn new(pictures: Arc<Pictures>, leadership: watch::Receiver<Leadership>, fleet: String) -> Arc<Self> {
+        Arc::new(Self {
+            pictures,
+            leadership,
+            fleet,
+            shown: Mutex::default(),
+            updates: broadcast::Sender::new(UPDATES),
+        })
     }
 
     /// Computes what changed until told to stop.
@@ -94,19 +102,19 @@ impl Board {
     /// All members with the ages of their heartbeats. Order of locks: what is shown, then presence.
     fn aged(&self, shown: &Shown) -> Vec<ClusterView> {
         let now = Instant::now();
-        let presence = self.world.presence();
+        let presence = self.pictures.presence();
         shown.clusters.values().map(|cluster| cluster.aged(presence.age(&cluster.name, now))).collect()
     }
 
     /// The leader and its term.
     pub fn leader(&self) -> Leader {
-        let leadership = self.world.store.leadership().borrow().clone();
+        let leadership = self.leadership.borrow().clone();
         let term = if leadership.leader.is_some() { leadership.term } else { 0 };
         Leader { id: leadership.leader, term }
     }
 
     async fn follow(&self) {
-        let mut changes = self.world.bus.subscribe();
+        let mut changes = self.pictures.bus.subscribe();
         let (mut time_at, mut resync_at) = (Instant::now(), Instant::now());
         loop {
             let dirty = changes.next(GATHER, Some(time_at.min(resync_at))).await;
@@ -125,17 +133,17 @@ impl Board {
 
     fn refresh(&self, dirty: Dirty, resync: bool) {
         let Dirty { everything, mut rollouts, assignments, members, workloads, claims, alerts: _, leader: _ } = dirty;
-        rollouts.extend(self.world.rollouts_on(&claims));
+        rollouts.extend(self.pictures.rollouts_on(&claims));
         let (all_rollouts, all_members) = (everything || resync || !members.is_empty(), everything || resync);
         let of_workloads: BTreeSet<String> =
             workloads.into_iter().chain(assignments.into_iter().map(|(member, _)| member)).collect();
         if !(all_rollouts || all_members) && rollouts.is_empty() && of_workloads.is_empty() {
             return self.tell_leader();
         }
-        let facts = self.world.member_facts();
-        let uids = if all_rollouts { self.world.hub().uids().cloned().collect() } else { rollouts };
+        let facts = self.pictures.member_facts();
+        let uids = if all_rollouts { self.pictures.hub().uids().cloned().collect() } else { rollouts };
         let names = if all_members {
-            facts.keys().cloned().collect()
+            facts.keys().chain(self.shown().clusters.keys()).cloned().collect()
         } else {
             members.into_iter().chain(of_workloads).collect()
         };
@@ -148,15 +156,15 @@ impl Board {
 
     fn refresh_rollouts(&self, shown: &mut Shown, uids: &BTreeSet<String>, facts: &Map<MemberFacts>) {
         for uid in uids {
-            let object = self.world.hub().rollout_by_uid(uid).cloned();
+            let object = self.pictures.hub().rollout_by_uid(uid).cloned();
             let Some(object) = object else { continue };
-            let view = RolloutView::of(&object, self.world.summary(uid, facts));
+            let view = RolloutView::of(&object, self.pictures.summary(uid, facts));
             if shown.rollouts.get(&view.name) != Some(&view) {
                 self.tell("rollout", &view);
                 shown.rollouts.insert(view.name.clone(), view);
             }
         }
-        let present: BTreeSet<String> = self.world.hub().rollouts().map(|(name, _)| name.clone()).collect();
+        let present: BTreeSet<String> = self.pictures.hub().rollouts().map(|(name, _)| name.clone()).collect();
         let gone: Vec<String> = shown.rollouts.keys().filter(|name| !present.contains(*name)).cloned().collect();
         for name in gone {
             shown.rollouts.remove(&name);
@@ -167,18 +175,18 @@ impl Board {
     fn refresh_clusters(&self, shown: &mut Shown, names: &BTreeSet<String>, facts: &Map<MemberFacts>) {
         let now = Instant::now();
         for name in names {
-            let Some(facts) = facts.get(name) else { continue };
-            let age = self.world.presence().age(name, now);
-            let view = ClusterView::of(name, facts, &self.world.mirror());
+            let Some(facts) = facts.get(name) else {
+                if shown.clusters.remove(name).is_some() {
+                    self.tell("cluster-removed", &Removed { name: name.clone() });
+                }
+                continue;
+            };
+            let age = self.pictures.presence().age(name, now);
+            let view = ClusterView::of(name, facts, &self.pictures.mirror());
             if shown.clusters.get(name) != Some(&view) {
                 self.tell("cluster", &view.aged(age));
                 shown.clusters.insert(name.clone(), view);
             }
-        }
-        let gone: Vec<String> = shown.clusters.keys().filter(|name| !facts.contains_key(*name)).cloned().collect();
-        for name in gone {
-            shown.clusters.remove(&name);
-            self.tell("cluster-removed", &Removed { name });
         }
     }
 
@@ -193,7 +201,7 @@ impl Board {
 
     /// Tells the time, and which members were heard since it was told last: of the others a page knows the age.
     fn tell_time(&self) {
-        let heard = self.world.presence().take_untold(Instant::now());
+        let heard = self.pictures.presence().take_untold(Instant::now());
         let ages = heard.into_iter().map(|(name, age)| (name, clock::millis(age))).collect();
         self.tell("time", &Time { now: clock::now_millis(), leader: self.leader(), heartbeat_age_millis: ages });
     }
@@ -237,7 +245,33 @@ struct Time {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::presence::SILENT_AFTER;
+    use crate::test_world::{names, pictures};
+
+    /// The names of the events that a page gets for a change, on a hub of three members.
+    fn events_after(change: impl FnOnce(&Pictures), resync: bool) -> Vec<String> {
+        let pictures = pictures(&names(3));
+        pictures.begin_term();
+        let board = Board::new(Arc::clone(&pictures), watch::Sender::default().subscribe(), "fleet".to_owned());
+        let mut changes = pictures.bus.subscribe();
+        board.refresh(changes.take_dirty(), false);
+        let (_, mut page) = board.subscribe();
+        change(&pictures);
+        board.refresh(if resync { Dirty::default() } else { changes.take_dirty() }, resync);
+        let texts = std::iter::from_fn(|| page.try_recv().ok()).map(|update| update.text());
+        texts.filter_map(|text| String::from_utf8_lossy(&text).split_whitespace().nth(1).map(str::to_owned)).collect()
+    }
+
+    #[test]
+    fn a_page_is_told_of_the_one_member_that_has_changed_also_if_its_notice_was_lost() {
+        for resync in [false, true] {
+            assert_eq!(events_after(|_| {}, resync), [""; 0]);
+            assert_eq!(events_after(|pictures| pictures.hear_here("m001"), resync), ["cluster"]);
+            let remove = |pictures: &Pictures| pictures.change_hub(|hub| hub.remove_member("m001"));
+            assert_eq!(events_after(remove, resync), ["cluster-removed"]);
+        }
+    }
 
     #[test]
     fn the_page_calls_a_member_silent_when_the_controller_does() {

@@ -131,6 +131,11 @@ impl Subscription {
         if !gather.is_zero() {
             tokio::time::sleep(gather).await;
         }
+        self.take_dirty()
+    }
+
+    /// Hands over what has changed, without waiting.
+    pub fn take_dirty(&mut self) -> Dirty {
         self.drain();
         std::mem::take(&mut self.dirty)
     }

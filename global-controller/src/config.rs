@@ -105,6 +105,8 @@ pub struct Store {
     pub replicas: Vec<ReplicaConfig>,
     /// True if this replica waits to be added to a store that exists, if its folder is new.
     pub join: bool,
+    /// The `StatefulSet` in the hub's namespace whose pods the replicas are; the store then follows its scale.
+    pub stateful_set: Option<String>,
     /// The etcd that is the store; none: the replicas are.
     pub etcd: Option<Etcd>,
     /// The bounds of what is kept of the past.
@@ -223,6 +225,14 @@ impl Config {
             format!("'{}' must be the name of a MemberCluster", hub.member)
         });
         check_replicas(&replicas, store.join, etcd.is_some(), &mut problems);
+        if let Some(set) = &store.stateful_set {
+            problems.require(crate::stateful_set::are_pods(set, &replicas), "store.statefulSet", || {
+                format!(
+                    "'{set}': store.replicas must be {set}-0 and so on, numbered from 1, each with its name in its url"
+                )
+            });
+            problems.require(!store.join, "store.join", || "must not be set: pods join by themselves".to_owned());
+        }
         let sources = prometheus::check(prometheus, &mut problems);
         let gates = Arc::new(gates::check(gates, &sources, &mut problems));
         let alerts = alerts::check(alerts, &mut problems);
@@ -235,7 +245,14 @@ impl Config {
             certificates,
             login: people.login,
             operations_login: operations.login,
-            store: Store { cluster: store.cluster, replicas, join: store.join, etcd, history },
+            store: Store {
+                cluster: store.cluster,
+                replicas,
+                join: store.join,
+                stateful_set: store.stateful_set,
+                etcd,
+                history,
+            },
             store_argument: store_argument.map(str::to_owned),
             settings: Settings { gates, sources, alerts },
             log_format: log.format,
@@ -338,6 +355,8 @@ struct StoreSection {
     replicas: Vec<Replica>,
     #[serde(default)]
     join: bool,
+    #[serde(default)]
+    stateful_set: Option<String>,
     #[serde(default)]
     etcd: Option<etcd::Section>,
     #[serde(default)]

@@ -93,12 +93,12 @@ pub(crate) async fn check(world: &Arc<World>) -> Result<Findings, Error> {
 }
 
 async fn look(world: &Arc<World>) -> Result<(Checked, BTreeSet<Fault>), Error> {
-    if !world.hub().is_complete() || !world.mirror().is_whole() {
+    if !world.pictures.hub().is_complete() || !world.pictures.mirror().is_whole() {
         return Err(Error::Incomplete);
     }
-    let shared = Arc::clone(world);
+    let pictures = Arc::clone(&world.pictures);
     // Not on a thread that serves: it computes a decision about each rollout.
-    let (rollouts, mut faults) = tokio::task::spawn_blocking(move || lints::all(&shared)).await?;
+    let (rollouts, mut faults) = tokio::task::spawn_blocking(move || lints::all(&pictures)).await?;
     let survey = read(world).await?;
     faults.extend(survey.faults());
     let checked = Checked { rollouts, keys: survey.keys, unknown_keys: survey.unknown_keys, revision: survey.revision };

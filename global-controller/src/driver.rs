@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use crate::bus::{Dirty, Subscription};
 use crate::clock;
 use crate::http::went_back;
-use crate::look::Look;
 use crate::loss::Loss;
+use crate::pictures::Look;
 use crate::records::Proof;
 use crate::world::World;
 pub(crate) use commit::{KEPT_DECISIONS, MOVED_AT_ONCE};
@@ -37,7 +37,7 @@ use commit::{Before, Commit};
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// The time after which everything is looked at, whatever was told: heals what a lost notice left behind.
 const RESYNC_EVERY: Duration = Duration::from_secs(30);
-/// The greatest age of the members' facts. What changes them is told, too.
+/// The greatest age of the members' facts within one pass over the rollouts.
 const FACTS_FOR: Duration = Duration::from_millis(100);
 /// The longest time that a new leader waits for the hub's fresh lists.
 const LIST_PATIENCE: Duration = Duration::from_secs(5);
@@ -50,11 +50,11 @@ pub(crate) async fn run(world: Arc<World>, keeper: EpochKeeper, fence: Fence, st
         () = stop.cancelled() => {}
         () = drive(&world, &keeper, fence) => {}
     }
-    world.judging_since.store(0, Ordering::Relaxed);
+    world.pictures.judging_since.store(0, Ordering::Relaxed);
 }
 
 async fn drive(world: &World, keeper: &EpochKeeper, fence: Fence) {
-    let mut changes = world.bus.subscribe();
+    let mut changes = world.pictures.bus.subscribe();
     loop {
         let epoch = epoch::ensure(world, keeper, fence).await;
         tracing::info!(epoch, term = fence.0, "deciding");
@@ -66,7 +66,7 @@ async fn drive(world: &World, keeper: &EpochKeeper, fence: Fence) {
         };
         match ended {
             Ended::Fenced => return,
-            Ended::WentBack => world.judging_since.store(0, Ordering::Relaxed),
+            Ended::WentBack => world.pictures.judging_since.store(0, Ordering::Relaxed),
         }
     }
 }
@@ -78,8 +78,8 @@ async fn await_pictures(world: &World) {
     world.catch_up().await;
     let patience = Instant::now() + LIST_PATIENCE;
     loop {
-        let complete = world.hub().is_complete() && world.is_mirrored();
-        let fresh = world.hub().is_fresh(Instant::now());
+        let complete = world.pictures.hub().is_complete() && world.pictures.is_mirrored();
+        let fresh = world.pictures.hub().is_fresh(Instant::now());
         if complete && (fresh || Instant::now() > patience) {
             return;
         }
@@ -110,16 +110,8 @@ struct Driver<'a> {
     /// The time at which to look at a rollout again, by uid.
     due: BTreeMap<String, Instant>,
     recorder: Recorder,
-    members: Members,
     /// The latest decision about each rollout, by uid.
     decided: BTreeMap<String, Decided>,
-}
-
-/// The facts about the members, and the time of the look at them; without that time they are not to be used any more.
-#[derive(Default)]
-struct Members {
-    facts: Map<MemberFacts>,
-    looked_at: Option<Instant>,
 }
 
 /// The part of a decision that the next one about the same rollout needs.
@@ -132,19 +124,18 @@ struct Decided {
 
 impl<'a> Driver<'a> {
     fn new(world: &'a World, fence: Fence, epoch: i64) -> Self {
-        let (recorder, members) = (Recorder::default(), Members::default());
-        Self { world, fence, epoch, due: BTreeMap::new(), recorder, members, decided: BTreeMap::new() }
+        Self { world, fence, epoch, due: BTreeMap::new(), recorder: Recorder::default(), decided: BTreeMap::new() }
     }
 
     async fn go_on(&mut self, changes: &mut Subscription) -> Ended {
-        self.world.judging_since.store(clock::now_millis(), Ordering::Relaxed);
+        self.world.pictures.judging_since.store(clock::now_millis(), Ordering::Relaxed);
         let mut dirty = BTreeSet::new();
         let mut resync_at = Instant::now();
         loop {
             dirty.extend(self.gather(changes, &mut resync_at, dirty.is_empty()).await);
             // Each lock is released before the next is taken.
-            let proven = self.world.mirror().proof.is_some();
-            if proven || self.world.told_epoch(self.epoch).is_some() {
+            let proven = self.world.pictures.mirror().proof.is_some();
+            if proven || self.world.pictures.told_epoch(self.epoch).is_some() {
                 return Ended::WentBack;
             }
             let (mut members, mut looked_at) = (self.members().await, Instant::now());
@@ -166,7 +157,7 @@ impl<'a> Driver<'a> {
     async fn gather(&mut self, changes: &mut Subscription, resync_at: &mut Instant, wait: bool) -> BTreeSet<String> {
         let now = Instant::now();
         // The hub falls silent by nothing happening, so nobody tells.
-        let silent_at = self.world.hub().fresh_until().filter(|at| *at > now);
+        let silent_at = self.world.pictures.hub().fresh_until().filter(|at| *at > now);
         let next = self.due.values().copied().chain([*resync_at]).chain(silent_at).min();
         let until = if wait { next } else { Some(now) };
         let dirty = changes.next(Duration::ZERO, until).await;
@@ -180,23 +171,24 @@ impl<'a> Driver<'a> {
         uids
     }
 
-    fn concerned(&mut self, dirty: Dirty, resync: bool) -> BTreeSet<String> {
+    fn concerned(&self, dirty: Dirty, resync: bool) -> BTreeSet<String> {
         let Dirty { everything, mut rollouts, assignments: _, members, workloads: _, claims, alerts, leader } = dirty;
-        rollouts.extend(self.world.rollouts_on(&claims));
+        rollouts.extend(self.world.pictures.rollouts_on(&claims));
         if alerts {
-            rollouts.extend(self.world.mirror().heeding_alerts().cloned());
+            rollouts.extend(self.world.pictures.mirror().heeding_alerts().cloned());
         }
         if !everything && !leader && !resync && members.is_empty() {
             return rollouts;
         }
-        self.members.looked_at = None;
         // A member may belong to any rollout that selects by label; its reports come as their rollout's changes.
-        rollouts.into_iter().chain(self.world.rollouts()).collect()
+        rollouts.into_iter().chain(self.world.pictures.rollouts()).collect()
     }
 
     async fn turn(&mut self, uid: &str, members: &Map<MemberFacts>) -> Turn {
         self.due.remove(uid);
-        let Some(loss) = self.world.contain(uid, || self.loss(uid, members)) else { return self.stands_still(uid) };
+        let Some(loss) = self.world.pictures.contain(uid, || self.loss(uid, members)) else {
+            return self.stands_still(uid);
+        };
         if let Some(proof) = loss {
             // Whether it was written shows in the mirror; if not, the next look tries again.
             let _ = went_back::record(self.world, proof).await;
@@ -259,8 +251,8 @@ impl<'a> Driver<'a> {
     /// and known to the store. Without our finalizer it could vanish unnoticed, so nothing is decided before the
     /// finalizer is there.
     fn is_ours(&self, uid: &str) -> bool {
-        let known = self.world.mirror().runs_started(uid);
-        let hub = self.world.hub();
+        let known = self.world.pictures.mirror().runs_started(uid);
+        let hub = self.world.pictures.hub();
         match hub.rollout_by_uid(uid) {
             Some(object) => object.metadata.deletion_timestamp.is_some() || object.has_finalizer(),
             None => known.is_some(),
@@ -271,14 +263,14 @@ impl<'a> Driver<'a> {
     /// a run, than the store: a status is computed from committed records only. None while the rollout is being
     /// recovered, as the store then still learns what it lacks.
     fn loss(&self, uid: &str, members: &Map<MemberFacts>) -> Option<Proof> {
-        let object = self.world.hub().rollout_by_uid(uid).cloned()?;
+        let object = self.world.pictures.hub().rollout_by_uid(uid).cloned()?;
         let status = object.status.as_ref()?;
-        let loss = Loss::of(status, self.world.mirror().rollout(uid).map(|stored| &stored.state.header))?;
-        let look = self.world.look(uid, members);
+        let loss = Loss::of(status, self.world.pictures.mirror().rollout(uid).map(|stored| &stored.state.header))?;
+        let look = self.world.pictures.look(uid, members);
         if is_recovering(&look.state, &look.inputs) {
             return None;
         }
-        let revision = i64::try_from(self.world.mirror().revision).unwrap_or(i64::MAX);
+        let revision = i64::try_from(self.world.pictures.mirror().revision).unwrap_or(i64::MAX);
         let fence = AssignmentFence { epoch: self.epoch, generation: revision };
         let told = format!("the status of rollout {}: {}", object.name_any(), loss.message());
         Some(Proof { fence, told, at: clock::now_millis() })
@@ -288,14 +280,14 @@ impl<'a> Driver<'a> {
     fn decide(&mut self, uid: &str, members: &Map<MemberFacts>) -> Option<(Before, Decision)> {
         let decided = self.decided.remove(uid);
         let (before, decision, broken, decided) =
-            self.world.contain(uid, || self.decide_after(decided, uid, members))?;
+            self.world.pictures.contain(uid, || self.decide_after(decided, uid, members))?;
         if !broken.is_empty() {
             tracing::error!(uid, broken = broken.join("; "), "a decision breaks invariants and is not committed");
             self.world.metrics.invariant_violations.inc();
             return None;
         }
         self.decided.insert(uid.to_owned(), decided);
-        self.world.end_panic(&before.state.header.name);
+        self.world.pictures.incidents.end_panic(&before.state.header.name);
         Some((before, decision))
     }
 
@@ -306,11 +298,11 @@ impl<'a> Driver<'a> {
         uid: &str,
         members: &Map<MemberFacts>,
     ) -> (Before, Decision, Vec<String>, Decided) {
-        let Look { state, header_revision, revision, inputs } = self.world.look(uid, members);
+        let Look { state, header_revision, revision, inputs } = self.world.pictures.look(uid, members);
         let reported = decided
             .as_ref()
             .filter(|before| inputs.brings_only_reports(&before.inputs))
-            .and_then(|before| self.world.mirror().reported_since(uid, before.revision));
+            .and_then(|before| self.world.pictures.mirror().reported_since(uid, before.revision));
         let news = reported.map_or(News::Everything, News::Reports);
         let mut decider = decided.map(|before| before.decider).unwrap_or_default();
         let decision = decider.decide(&state, &inputs, news);

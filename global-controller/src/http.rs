@@ -22,13 +22,13 @@ pub(crate) mod went_back;
 
 use axum::http::StatusCode;
 
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// The refusal of a person's request: the status, and the reason.
 type Refused = (StatusCode, String);
 
 /// The uid of the rollout of this name on the hub.
-fn uid_of(world: &World, name: &str) -> Result<String, Refused> {
-    let uid = world.hub().rollout(name).and_then(|object| object.metadata.uid.clone());
+fn uid_of(pictures: &Pictures, name: &str) -> Result<String, Refused> {
+    let uid = pictures.hub().rollout(name).and_then(|object| object.metadata.uid.clone());
     uid.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no rollout '{name}'")))
 }

@@ -6,13 +6,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, RecordedEvent, WaitingOnStatus};
+use federated_store::Leadership;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use rollout_core::{Alert, AlertKind, ConditionFact, Millis, Severity, Summary};
+use tokio::sync::watch;
 
 use crate::clock;
-use crate::metrics::HubObject;
-use crate::world::World;
+use crate::metrics::{HubObject, Metrics};
+use crate::notices::Queue;
+use crate::pictures::Pictures;
 
 /// Name of the alert, and reason of the Event.
 const ALERT: &str = "RolloutObjectUnreadable";
@@ -26,8 +32,13 @@ const INVALID: &str = "Invalid";
 const MOST: usize = 500;
 
 /// The incidents that last, by kind and name of the object.
-#[derive(Debug, Default)]
-pub(crate) struct Incidents(Mutex<BTreeMap<HubObject, Incident>>);
+pub(crate) struct Incidents {
+    lasting: Mutex<BTreeMap<HubObject, Incident>>,
+    unreadable: Family<HubObject, Gauge>,
+    panics: Counter,
+    events: Queue,
+    leadership: watch::Receiver<Leadership>,
+}
 
 #[derive(Clone, Debug)]
 struct Incident {
@@ -49,9 +60,72 @@ pub(crate) enum Why<'a> {
 }
 
 impl Incidents {
+    pub fn new(metrics: &Metrics, events: Queue, leadership: watch::Receiver<Leadership>) -> Self {
+        let (unreadable, panics) = (metrics.hub_objects_unreadable.clone(), metrics.invariant_violations.clone());
+        Self { lasting: Mutex::default(), unreadable, panics, events, leadership }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<HubObject, Incident>> {
         // What is guarded is changed in single steps: a panic elsewhere can't have left it half done.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lasting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that an object can't be worked with, and why. The leader tells people of it, once.
+    pub fn note<K: Resource<DynamicType = ()>>(&self, name: &str, uid: &str, why: &Why<'_>) {
+        let object = HubObject::new::<K>(name);
+        let (panics, cause) = match why {
+            Why::Unreadable(problem) => (false, *problem),
+            Why::Panics => (true, FAULT),
+        };
+        let message = format!("{cause}; {}", remedy::<K>(name));
+        let leads = self.leadership.borrow().fence.is_some();
+        let mut all = self.lock();
+        if all.len() >= MOST && !all.contains_key(&object) {
+            return;
+        }
+        let known = all.get(&object).filter(|known| known.uid == uid && known.message == message).cloned();
+        let since = known.as_ref().map_or_else(clock::now_millis, |known| known.since);
+        let was_told = known.as_ref().is_some_and(|known| known.told);
+        let incident =
+            Incident { uid: uid.to_owned(), message: message.clone(), since, told: was_told || leads, panics };
+        all.insert(object.clone(), incident);
+        drop(all);
+        self.unreadable.get_or_create(&object).set(1);
+        if known.is_none() {
+            tracing::error!(
+                kind = object.kind,
+                name,
+                detail = message,
+                "an object of the hub can't be worked with; the others go on"
+            );
+        }
+        if leads && !was_told {
+            let reference = ObjectReference {
+                api_version: Some(K::api_version(&()).into_owned()),
+                kind: Some(object.kind),
+                name: Some(name.to_owned()),
+                uid: Some(uid.to_owned()),
+                ..ObjectReference::default()
+            };
+            let event = RecordedEvent { kind: "Warning".to_owned(), reason: REASON.to_owned(), message };
+            self.events.announce(&reference, vec![event]);
+        }
+    }
+
+    /// Notes that an object can be worked with, or is gone.
+    pub fn end<K: Resource<DynamicType = ()>>(&self, name: &str) {
+        let object = HubObject::new::<K>(name);
+        if self.lock().remove(&object).is_some() {
+            self.unreadable.remove(&object);
+        }
+    }
+
+    /// Notes that the controller has done its work for a rollout without a panic.
+    pub fn end_panic(&self, name: &str) {
+        let object = HubObject::new::<ClusterScopeRollout>(name);
+        if self.lock().get(&object).is_some_and(|incident| incident.panics) {
+            self.end::<ClusterScopeRollout>(name);
+        }
     }
 
     /// The alerts that tell of them.
@@ -81,72 +155,14 @@ fn alert(object: &HubObject, incident: &Incident) -> Alert {
     }
 }
 
-impl World {
-    /// Notes that an object can't be worked with, and why. The leader tells people of it, once.
-    pub fn note_incident<K: Resource<DynamicType = ()>>(&self, name: &str, uid: &str, why: &Why<'_>) {
-        let object = HubObject::new::<K>(name);
-        let (panics, cause) = match why {
-            Why::Unreadable(problem) => (false, *problem),
-            Why::Panics => (true, FAULT),
-        };
-        let message = format!("{cause}; {}", remedy::<K>(name));
-        let leads = self.store.leadership().borrow().fence.is_some();
-        let mut all = self.incidents.lock();
-        if all.len() >= MOST && !all.contains_key(&object) {
-            return;
-        }
-        let known = all.get(&object).filter(|known| known.uid == uid && known.message == message).cloned();
-        let since = known.as_ref().map_or_else(clock::now_millis, |known| known.since);
-        let was_told = known.as_ref().is_some_and(|known| known.told);
-        let incident =
-            Incident { uid: uid.to_owned(), message: message.clone(), since, told: was_told || leads, panics };
-        all.insert(object.clone(), incident);
-        drop(all);
-        self.metrics.hub_objects_unreadable.get_or_create(&object).set(1);
-        if known.is_none() {
-            tracing::error!(
-                kind = object.kind,
-                name,
-                message,
-                "an object of the hub can't be worked with; the others go on"
-            );
-        }
-        if leads && !was_told {
-            let reference = ObjectReference {
-                api_version: Some(K::api_version(&()).into_owned()),
-                kind: Some(object.kind),
-                name: Some(name.to_owned()),
-                uid: Some(uid.to_owned()),
-                ..ObjectReference::default()
-            };
-            let event = RecordedEvent { kind: "Warning".to_owned(), reason: REASON.to_owned(), message };
-            self.events.announce(&reference, vec![event]);
-        }
-    }
-
-    /// Notes that an object can be worked with, or is gone.
-    pub fn end_incident<K: Resource<DynamicType = ()>>(&self, name: &str) {
-        let object = HubObject::new::<K>(name);
-        if self.incidents.lock().remove(&object).is_some() {
-            self.metrics.hub_objects_unreadable.remove(&object);
-        }
-    }
-
-    /// Notes that the controller has done its work for a rollout without a panic.
-    pub fn end_panic(&self, name: &str) {
-        let object = HubObject::new::<ClusterScopeRollout>(name);
-        if self.incidents.lock().get(&object).is_some_and(|incident| incident.panics) {
-            self.end_incident::<ClusterScopeRollout>(name);
-        }
-    }
-
+impl Pictures {
     /// Does some work for one rollout. A panic concerns that rollout alone, and is noted.
     pub fn contain<T>(&self, uid: &str, work: impl FnOnce() -> T) -> Option<T> {
         let done = catch_unwind(AssertUnwindSafe(work)).ok();
         if done.is_none() {
-            self.metrics.invariant_violations.inc();
+            self.incidents.panics.inc();
             let name = self.hub().rollout_by_uid(uid).and_then(|object| object.metadata.name.clone());
-            self.note_incident::<ClusterScopeRollout>(name.as_deref().unwrap_or(uid), uid, &Why::Panics);
+            self.incidents.note::<ClusterScopeRollout>(name.as_deref().unwrap_or(uid), uid, &Why::Panics);
         }
         done
     }
@@ -191,15 +207,15 @@ mod tests {
     async fn a_panic_concerns_one_rollout_and_is_told_until_it_is_over() {
         let folder = tempfile::tempdir().unwrap();
         let world = open(folder.path()).await;
-        assert_eq!(world.contain("sound", || 7), Some(7));
-        assert_eq!(world.contain("broken", || -> i32 { panic!("a query that nobody has thought of") }), None);
-        let alerts = world.incidents.alerts();
+        assert_eq!(world.pictures.contain("sound", || 7), Some(7));
+        assert_eq!(world.pictures.contain("broken", || -> i32 { panic!("a query that nobody has thought of") }), None);
+        let alerts = world.pictures.incidents.alerts();
         assert_eq!(alerts.len(), 1);
         assert!(alerts[0].description.contains("delete it (kubectl delete clusterscoperollouts broken)"), "{alerts:?}");
         let told = || world.metrics.encode().unwrap().contains("name=\"broken\"");
         assert!(told());
-        world.end_panic("broken");
-        assert!(world.incidents.alerts().is_empty() && !told());
+        world.pictures.incidents.end_panic("broken");
+        assert!(world.pictures.incidents.alerts().is_empty() && !told());
         world.store.clone().close().await;
     }
 }

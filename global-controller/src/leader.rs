@@ -35,13 +35,13 @@ pub(crate) async fn run(world: Arc<World>, tools: Tools, stop: CancellationToken
     let mut leadership = world.store.leadership();
     loop {
         let view = leadership.borrow_and_update().clone();
-        world.bus.send(Change::Leader);
+        world.pictures.bus.send(Change::Leader);
         let term = CancellationToken::new();
         let mut tasks = JoinSet::new();
         if let Some(fence) = view.fence {
             tracing::info!(term = fence.0, "this replica leads");
             world.metrics.leading.set(1);
-            world.begin_term();
+            world.pictures.begin_term();
             start(&mut tasks, &world, &tools, fence, &term);
         }
         let stopped = tokio::select! {
@@ -61,6 +61,7 @@ pub(crate) async fn run(world: Arc<World>, tools: Tools, stop: CancellationToken
         while tasks.join_next().await.is_some() {}
         if view.fence.is_some() {
             tracing::info!("this replica leads no longer");
+            world.pictures.end_term();
             world.metrics.leading.set(0);
         }
         if stopped {

@@ -44,7 +44,7 @@ impl Presence {
     }
 
     /// Notes a heartbeat, perhaps brought by another replica; an older one than known says nothing. True if the member
-    /// was silent before, or never heard.
+    /// was silent before, or never heard, and is not silent now.
     pub fn hear(&mut self, member: &str, at: Instant, now: Instant) -> bool {
         let before = self.heard.get(member).copied();
         if before.is_some_and(|before| before >= at) {
@@ -56,7 +56,8 @@ impl Presence {
         self.heard.insert(member.to_owned(), at);
         self.untold.insert(member.to_owned());
         self.expiry.insert((at + SILENT_AFTER, member.to_owned()));
-        before.is_none_or(|before| now.duration_since(before) >= SILENT_AFTER)
+        let is_silent = |heard| now.duration_since(heard) >= SILENT_AFTER;
+        before.is_none_or(is_silent) && !is_silent(at)
     }
 
     /// Notes a heartbeat as [`Self::hear`] does, from an agent that speaks to this replica.
@@ -155,6 +156,7 @@ mod tests {
         assert!(!presence.hear("m", at(3), at(7)), "an older one says nothing");
         assert!(presence.take_expired(at(20)).is_empty());
         assert_eq!(presence.take_expired(at(21)), ["m"]);
+        assert!(!presence.hear("m", at(7), at(29)), "a late word of its last heartbeat leaves it silent");
         assert!(presence.hear("m", at(30), at(30)));
     }
 

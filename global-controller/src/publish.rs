@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use events::run as events;
 pub(crate) use figures::Figures;
 
-use crate::bus::{Dirty, Subscription};
+use crate::bus::Dirty;
 use crate::hub::actions::is_settled;
 use crate::world::World;
 
@@ -48,13 +48,22 @@ enum Object {
     Action(String),
 }
 
+/// The objects that one publisher writes. When thousands of members join or fall silent, their statuses take minutes, and
+/// no rollout's finalizer or status may wait behind them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    /// Rollouts and their actions.
+    Rollouts,
+    Members,
+}
+
 /// Publishes while this replica leads.
 pub(crate) async fn run(world: Arc<World>, client: Client, stop: CancellationToken) {
-    let publisher = Publisher { world: &world, client, retries: BTreeMap::new() };
-    let changes = world.bus.subscribe();
+    let publisher = || Publisher { world: &world, client: client.clone(), retries: BTreeMap::new() };
     tokio::select! {
         () = stop.cancelled() => {}
-        () = publisher.run(changes) => {}
+        () = publisher().run(Lane::Rollouts) => {}
+        () = publisher().run(Lane::Members) => {}
     }
     world.metrics.rollouts.end();
 }
@@ -67,14 +76,15 @@ struct Publisher<'a> {
 }
 
 impl Publisher<'_> {
-    async fn run(mut self, mut changes: Subscription) {
+    async fn run(mut self, lane: Lane) {
+        let mut changes = self.world.pictures.bus.subscribe();
         let mut resync_at = Instant::now();
         // An older state must not overwrite what the leader before has published.
         self.world.catch_up().await;
         loop {
             let next = self.retries.values().map(|(at, _)| *at).chain([resync_at]).min();
             let dirty = changes.next(GATHER, next).await;
-            while !self.world.hub().is_complete() || !self.world.is_mirrored() {
+            while !self.world.pictures.hub().is_complete() || !self.world.pictures.is_mirrored() {
                 tokio::time::sleep(INCOMPLETE_PAUSE).await;
             }
             let now = Instant::now();
@@ -82,25 +92,30 @@ impl Publisher<'_> {
             if resync {
                 resync_at = now + RESYNC_EVERY;
             }
-            let objects = self.concerned(dirty, resync, now);
+            let objects = self.concerned(lane, dirty, resync, now);
             self.publish(objects).await;
-            if resync {
+            if resync && lane == Lane::Rollouts {
                 self.world
                     .metrics
                     .rollouts
-                    .retain(&self.world.hub().rollouts().map(|(name, _)| name.clone()).collect());
-                actions::retire(self.world, &self.client).await;
+                    .retain(&self.world.pictures.hub().rollouts().map(|(name, _)| name.clone()).collect());
+                actions::retire(&self.world.pictures, &self.client).await;
             }
         }
     }
 
-    fn concerned(&self, dirty: Dirty, resync: bool, now: Instant) -> BTreeSet<Object> {
+    fn concerned(&self, lane: Lane, dirty: Dirty, resync: bool, now: Instant) -> BTreeSet<Object> {
         let Dirty { everything, rollouts, assignments: _, members, workloads: _, claims, alerts: _, leader } = dirty;
-        let claimants = self.world.rollouts_on(&claims);
-        let hub = self.world.hub();
+        let claimants = self.world.pictures.rollouts_on(&claims);
+        let hub = self.world.pictures.hub();
         let all = everything || resync || leader;
         let due = self.retries.iter().filter(|(_, (at, _))| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<Object> = due.collect();
+        if lane == Lane::Members {
+            let members = if all { hub.members().map(|(name, _)| name.clone()).collect() } else { members };
+            objects.extend(members.into_iter().map(Object::Member));
+            return objects;
+        }
         // Whether a member is heard shows in every rollout that has it.
         if all || !members.is_empty() {
             objects.extend(hub.uids().cloned().map(Object::Rollout));
@@ -111,21 +126,19 @@ impl Publisher<'_> {
             objects.extend(open.map(|action| Object::Action(action.name_any())));
         }
         objects.extend(rollouts.into_iter().chain(claimants).map(Object::Rollout));
-        let members = if all { hub.members().map(|(name, _)| name.clone()).collect() } else { members };
-        objects.extend(members.into_iter().map(Object::Member));
         objects
     }
 
     async fn publish(&mut self, objects: BTreeSet<Object>) {
-        let facts = self.world.member_facts();
+        let facts = self.world.pictures.member_facts();
         let (world, client, facts) = (self.world, &self.client, &facts);
         let writes = objects.into_iter().map(|object| async move {
             let started = std::time::Instant::now();
             let write = async {
                 match &object {
                     Object::Rollout(uid) => rollouts::publish(world, client, uid, facts).await,
-                    Object::Member(name) => members::publish(world, client, name).await,
-                    Object::Action(name) => actions::publish(world, client, name).await,
+                    Object::Member(name) => members::publish(&world.pictures, client, name).await,
+                    Object::Action(name) => actions::publish(&world.pictures, client, name).await,
                 }
             };
             let result = match tokio::time::timeout(DEADLINE, write).await {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::bus::Change;
 use crate::config::{Config, Error, Settings};
 use crate::world::World;
 
@@ -56,12 +55,14 @@ fn take(world: &World, before: &Config, now: &Config) {
         let alertmanagers = alerts.alertmanagers.len();
         tracing::info!(?mode, %minimum, sources = names.join(","), alertmanagers, "configuration reloaded");
         world.set_settings(now.settings.clone());
-        world.bus.send(Change::Everything);
     }
-    let restart = Config { settings: before.settings.clone(), ..now.clone() };
+    let mut restart = Config { settings: before.settings.clone(), ..now.clone() };
+    if now.store.stateful_set.is_some() {
+        restart.store.replicas.clone_from(&before.store.replicas);
+    }
     if restart != *before {
         tracing::warn!(
-            "the configuration changed in fields that need a restart: only gates, prometheus, alerts and events take effect"
+            "the configuration changed in fields that need a restart: only gates, prometheus and alerts take effect"
         );
     }
 }

@@ -23,6 +23,7 @@ use crate::http::readers::Readers;
 use crate::leader::Tools;
 use crate::metrics::ByListener;
 use crate::remote::Secrets;
+use crate::stateful_set::StatefulSet;
 use crate::world::World;
 use crate::{definitions, fault, http, hub, leader, mirror, notices, presence, publish, quorum, reload, skew, store};
 
@@ -71,15 +72,15 @@ pub enum Error {
     Server(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// Runs the controller until `stop` fires, then hands leadership over and ends. `config_path` is read again when it
+/// Runs the controller until `told_to_stop` fires, then hands leadership over and ends. `config_path` is read again when it
 /// changes.
-pub async fn serve(config: Config, config_path: PathBuf, stop: CancellationToken) -> Result<(), Error> {
+pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: CancellationToken) -> Result<(), Error> {
     fault::arm();
     mutual_tls::raise_open_files();
     let client = hub_client(&config).await?;
     let own = tokio::select! {
         own = Own::obtain(&config) => own?,
-        () = stop.cancelled() => return Ok(()),
+        () = told_to_stop.cancelled() => return Ok(()),
     };
     let client_of_replicas = || mutual_tls::client(&own.identity, Role::Replica).map_err(Error::Tls);
     let replicas = client_of_replicas()?;
@@ -94,8 +95,11 @@ pub async fn serve(config: Config, config_path: PathBuf, stop: CancellationToken
     let world = World::new(names, store.clone(), config.settings.clone(), secrets.clone(), events);
     let world = Arc::new(world);
     world.metrics.watch_certificate(&own.identity);
-    let board = Board::new(Arc::clone(&world), config.store.cluster.clone());
+    let board = Board::new(Arc::clone(&world.pictures), store.leadership(), config.store.cluster.clone());
 
+    let pods = StatefulSet::of(&config, &store, &client);
+
+    let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let mut servers = JoinSet::new();
     // The store's routes must outlive the tasks: leadership is handed over through them.
@@ -117,16 +121,16 @@ pub async fn serve(config: Config, config_path: PathBuf, stop: CancellationToken
     tasks.spawn(until_stopped(definitions::apply(client.clone()), stop.clone()));
     tasks.spawn(mirror::follow(Arc::clone(&world), stop.clone()));
     tasks.spawn(hub::follow(Arc::clone(&world), client.clone(), stop.clone()));
-    tasks.spawn(quorum::run(Arc::clone(&world), stop.clone()));
+    tasks.spawn(quorum::run(store.leadership(), world.cut_off.clone(), stop.clone()));
     tasks.spawn(skew::run(Arc::clone(&world), replicas.clone(), stop.clone()));
     tasks.spawn(presence::forward(Arc::clone(&world), replicas, stop.clone()));
-    tasks.spawn(publish::events(Arc::clone(&world), client, notices, stop.clone()));
+    tasks.spawn(publish::events(world.id.clone(), client, notices, stop.clone()));
     tasks.spawn(Arc::clone(&board).run(stop.clone()));
     tasks.spawn(reload::run(Arc::clone(&world), config_path, config, stop.clone()));
     tasks.spawn(leader::run(Arc::clone(&world), tools, stop.clone()));
 
     let failure = tokio::select! {
-        () = stop.cancelled() => None,
+        () = until_the_end(pods, &told_to_stop) => None,
         Some(ended) = servers.join_next() => Some(Error::Server(ended_early(ended))),
         Some(panicked) = panicked(&mut tasks) => Some(Error::Server(Box::new(panicked))),
     };
@@ -142,6 +146,19 @@ pub async fn serve(config: Config, config_path: PathBuf, stop: CancellationToken
     serving.cancel();
     while servers.join_next().await.is_some() {}
     failure.map_or(Ok(()), Err)
+}
+
+/// Returns when this replica may end: it was told to and the store can do without it, or it is a pod that was removed.
+async fn until_the_end(pods: Option<StatefulSet>, told_to_stop: &CancellationToken) {
+    let Some(pods) = pods else { return told_to_stop.cancelled().await };
+    let leave = async {
+        told_to_stop.cancelled().await;
+        pods.leave().await;
+    };
+    tokio::select! {
+        () = leave => {}
+        () = pods.follow() => {}
+    }
 }
 
 /// The panic of a task; none once all have ended in order, as some do early.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use axum::Router;
-use federated_store::{EtcdConfig, EtcdTls, EtcdUser, OpenError, Store};
+use federated_store::{Bootstrap, EtcdConfig, EtcdTls, EtcdUser, OpenError, Store};
 
 use crate::config::{Config, Etcd};
 
@@ -37,7 +37,11 @@ fn embedded(config: &Config, client: reqwest::Client) -> federated_store::Config
         id: config.id.clone(),
         data_dir: config.data_dir.clone(),
         replicas: config.store.replicas.clone(),
-        join: config.store.join,
+        bootstrap: match config.store.stateful_set {
+            Some(_) => Bootstrap::FormOrJoin,
+            None if config.store.join => Bootstrap::Join,
+            None => Bootstrap::Form,
+        },
         client: Some(client),
         tick: federated_store::Config::TICK,
         journal: config.store.history,
@@ -96,7 +100,7 @@ pub(crate) mod fixtures {
     /// One replica, which leads.
     pub(crate) async fn leading(folder: &Path) -> Store {
         let config = Config {
-            join: false,
+            bootstrap: federated_store::Bootstrap::Form,
             cluster: "test".to_owned(),
             id: "c".to_owned(),
             data_dir: folder.join("data"),

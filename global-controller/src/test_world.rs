@@ -9,14 +9,18 @@ use std::sync::{Arc, Mutex};
 
 use axum::http::{Request, Response, StatusCode};
 use axum::{Extension, Router};
-use federated_store::{Op, TxnOutcome};
+use federated_store::{Change, Op, TxnOutcome};
 use http_body_util::BodyExt as _;
 use kube::Client;
 use kube::client::Body;
 use mutual_tls::{Peer, Role};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use crate::config::Settings;
+use crate::incidents::Incidents;
+use crate::metrics::Metrics;
+use crate::pictures::Pictures;
 use crate::remote::Secrets;
 use crate::store::fixtures::leading;
 use crate::world::World;
@@ -30,6 +34,29 @@ pub(crate) async fn open(folder: &Path) -> Arc<World> {
     Arc::new(World::new(("c".to_owned(), "hub".to_owned()), store, Settings::default(), Secrets::none(), events))
 }
 
+/// Pictures of a hub with these members, and of an empty store. There is no store behind them.
+pub(crate) fn pictures(members: &[String]) -> Arc<Pictures> {
+    let incidents = Incidents::new(&Metrics::new(), notices::queue().0, watch::Sender::default().subscribe());
+    let pictures = Pictures::new("hub".to_owned(), Settings::default(), incidents);
+    pictures.change_hub(|hub| hub.fill(Vec::new(), members));
+    Arc::new(pictures)
+}
+
+/// So many names of members, in their order: `m000` and so on.
+pub(crate) fn names(count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("m{number:03}")).collect()
+}
+
+/// Lets the mirror show a transaction, as if a store had committed it.
+pub(crate) fn commit(pictures: &Pictures, then: Vec<Op>) {
+    let changes = then.into_iter().map(|operation| match operation {
+        Op::Put { key, value } => Change { key, value: Some(value) },
+        Op::Delete { key } => Change { key, value: None },
+    });
+    let revision = pictures.mirror().revision + 1;
+    pictures.apply_to_mirror(&changes.collect::<Vec<_>>(), revision);
+}
+
 /// The agents' routes, as this certificate opens them.
 pub(crate) fn routes(world: &Arc<World>, role: Role, name: &str) -> Router {
     let peer = Peer::new(role, name);
@@ -39,7 +66,7 @@ pub(crate) fn routes(world: &Arc<World>, role: Role, name: &str) -> Router {
 /// Writes to the store, and waits until the mirror shows it.
 pub(crate) async fn write(world: &World, then: Vec<Op>) {
     let TxnOutcome::Committed { revision } = world.store.txn(None, Vec::new(), then).await.unwrap() else { return };
-    world.await_mirror(revision).await;
+    world.pictures.await_mirror(revision).await;
 }
 
 /// A hub that notes requests and gives each the same answer.
@@ -47,12 +74,14 @@ pub(crate) async fn write(world: &World, then: Vec<Op>) {
 pub(crate) struct NotingHub {
     /// The code of its answers.
     pub code: StatusCode,
+    /// A part of the paths whose requests are never answered.
+    pub hangs_at: Option<&'static str>,
     asked: Arc<Mutex<Vec<(String, Value)>>>,
 }
 
 impl NotingHub {
     pub fn new(code: StatusCode) -> Self {
-        Self { code, asked: Arc::default() }
+        Self { code, hangs_at: None, asked: Arc::default() }
     }
 
     pub fn client(&self) -> Client {
@@ -62,7 +91,11 @@ impl NotingHub {
             async move {
                 let line = format!("{} {}", request.method(), request.uri().path());
                 let body = request.into_body().collect().await.unwrap().to_bytes();
+                let hangs = hub.hangs_at.is_some_and(|part| line.contains(part));
                 hub.asked.lock().unwrap().push((line, serde_json::from_slice(&body).unwrap_or_default()));
+                if hangs {
+                    std::future::pending::<()>().await;
+                }
                 let reason = hub.code.canonical_reason().unwrap_or_default().replace(' ', "");
                 let text = json!({"kind": "Status", "status": "Failure", "code": hub.code.as_u16(), "reason": reason});
                 let response = Response::builder().status(hub.code).body(Body::from(text.to_string().into_bytes()));

@@ -89,6 +89,11 @@ impl Outbox {
             let reports = Reports { reports: batch };
             let runs = reports.reports.iter().map(|report| (report.rollout_uid.as_str(), report.run));
             let span = telemetry::merged("send reports", runs);
+            // A line about several reports has the trace of the first.
+            let line = reports
+                .reports
+                .first()
+                .map_or_else(tracing::Span::none, |first| telemetry::line(&first.rollout_uid, first.run));
             match hub.post("/v1/reports", &reports).instrument(span).await {
                 Ok(()) => {
                     backoff.reset();
@@ -97,12 +102,16 @@ impl Outbox {
                 // One of them is at fault: the others go alone.
                 Err(error) if error.is_refusal() && reports.reports.len() > 1 => limit = 1,
                 Err(error) if error.is_refusal() => {
-                    tracing::error!(error = with_causes(&error), "the hub refused a report, dropped it");
+                    line.in_scope(|| {
+                        tracing::error!(error = with_causes(&error), "the hub refused a report, dropped it")
+                    });
                     self.settle(&reports.reports, "refused");
                 }
                 Err(error) => {
                     self.metrics.report("failed", reports.reports.len());
-                    tracing::warn!(error = with_causes(&error), "failed to send reports, trying again");
+                    line.in_scope(|| {
+                        tracing::warn!(error = with_causes(&error), "failed to send reports, trying again")
+                    });
                     tokio::time::sleep(backoff.next(chance())).await;
                 }
             }

@@ -2,7 +2,8 @@
 # cluster; installing with `--namespace` of the same name keeps Helm's own record beside it.
 namespace: rollout-system
 
-# Controllers, and so replicas of the store: 1, 3 or 5. Three survive the loss of one. Fixed at installation.
+# Controllers, and so replicas of the store: 1, 3 or 5. Three survive the loss of one. Change it by itself, not together
+# with other values: see docs/operations.md.
 replicaCount: 1
 
 # The hub's own MemberCluster, if it has one: its agent changes the objects of rollouts with `workload.location: Hub`. Change it

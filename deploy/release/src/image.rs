@@ -51,7 +51,7 @@ impl Image<'_> {
                 "User": USER,
                 "Entrypoint": [format!("/{name}")],
                 "WorkingDir": "/",
-                "Env": [format!("SSL_CERT_FILE=/{AUTHORITIES}")],
+                "Env": ["PATH=/", format!("SSL_CERT_FILE=/{AUTHORITIES}")],
                 "Labels": {"org.opencontainers.image.title": name, "org.opencontainers.image.version": tag},
             },
             "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer))]},

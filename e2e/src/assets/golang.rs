@@ -45,7 +45,10 @@ pub(super) async fn build(place: &Place, into: &Path, progress: &Progress) -> Re
     let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1));
     let minutes = place.origin.core_minutes(&place.programs).div_ceil(cores);
     progress.line(format!("building {names} from Go modules; only once, about {minutes} min with {cores} cores"));
-    if place.programs.contains(&Program::KubeApiserver) && Registry::of(Program::KubeApiserver).is_none() && !is_asked_for() {
+    if place.programs.contains(&Program::KubeApiserver)
+        && Registry::of(Program::KubeApiserver).is_none()
+        && !is_asked_for()
+    {
         progress.line("with micromamba, mamba or conda on the PATH, most of them would be downloaded instead");
     }
     let (flags, packages) = (flags(place.origin, &place.programs), packages(place.origin));

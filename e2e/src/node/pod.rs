@@ -23,6 +23,8 @@ use crate::process::{Launch, Process};
 
 /// Starts a program in its root folder.
 const SCRIPT: &str = include_str!("container.sh");
+/// The script in a pod's folder that runs its program once more, with other arguments.
+pub(super) const ENTER: &str = "enter.sh";
 /// The waiting times before a container is started again: the first, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(20));
 /// The time that a pod has to end if it says nothing else.
@@ -103,7 +105,10 @@ impl Running {
             }
         }
         if self.process.is_some() {
-            std::fs::write(self.root.join("etc/hosts"), &surroundings.hosts)?;
+            // Whole or not at all: the pod may be looking a name up.
+            let unfinished = self.root.join("etc/hosts.unfinished");
+            std::fs::write(&unfinished, &surroundings.hosts)?;
+            std::fs::rename(unfinished, self.root.join("etc/hosts"))?;
             self.probe(container).await;
         }
         self.tell(container, waiting).await
@@ -117,11 +122,15 @@ impl Running {
         let own = [("KUBERNETES_SERVICE_HOST", host), ("KUBERNETES_SERVICE_PORT", port)];
         variables.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let log = self.host.logs.join(format!("{}-{}.log", self.host.cluster, self.name));
-        self.process = Some(Process::start(&self.launch(pod, container, &mounts, &variables), &log)?);
+        let launch = self.launch(pod, container, &mounts, &variables);
+        std::fs::write(self.root.with_file_name(ENTER), launch.script())?;
+        let launch = launch.args(container.args.iter().flatten().map(|argument| expand(argument, &variables)));
+        self.process = Some(Process::start(&launch, &log)?);
         self.started = Timestamp::now();
         Ok(())
     }
 
+    /// The container's program, without its arguments.
     fn launch(
         &self,
         pod: &Pod,
@@ -144,7 +153,6 @@ impl Running {
         // The entrypoint of our images is the program of their name.
         let name = image.rsplit('/').next().unwrap_or_default().split([':', '@']).next().unwrap_or_default();
         launch = launch.args(["--", &format!("/{name}")]);
-        launch = launch.args(container.args.iter().flatten().map(|argument| expand(argument, variables)));
         variables.iter().fold(launch.on_loopback_only(), |launch, (name, value)| launch.env(name, value))
     }
 

@@ -40,7 +40,11 @@ impl Surroundings {
             let (name, namespace) = (service.name_any(), service.namespace().unwrap_or_default());
             writeln!(hosts, "{address} {name}.{namespace}.svc")?;
             let spec = service.spec.as_ref();
-            if spec.is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer")) {
+            let known = service
+                .status
+                .as_ref()
+                .and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref()?.first()?.ip.as_ref());
+            if spec.is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer")) && known != Some(&address) {
                 let services: Api<Service> = Api::namespaced(host.client.clone(), &namespace);
                 let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": address}]}}});
                 services.patch_status(&name, &PatchParams::default(), &Patch::Merge(status)).await?;
@@ -80,7 +84,8 @@ async fn bind_claims(host: &Host) -> Result<()> {
     for claim in claims.list(&ListParams::default()).await?.items {
         let Some(spec) = claim.spec.as_ref().filter(|spec| spec.volume_name.is_none()) else { continue };
         let (name, namespace) = (claim.name_any(), claim.namespace().unwrap_or_default());
-        let volume = format!("{namespace}-{name}");
+        // A claim that is made again gets an empty one.
+        let volume = format!("pvc-{}", claim.uid().unwrap_or_default());
         let size = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage").cloned());
         let size = size.map_or(json!("1Gi"), |size| json!(size.0));
         let path = host.volumes.join(&volume);

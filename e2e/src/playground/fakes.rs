@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use super::controllers::Controller;
 use super::traffic::Traffic;
 use crate::control_plane::ControlPlane;
+use crate::harness::wait_for;
 use crate::pki::{Authority, MEMBER_ORGANIZATION};
 
 /// Pause between two heartbeats, the same as that of real agents.
@@ -29,6 +30,10 @@ const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Deadline of one post.
 const DEADLINE: Duration = Duration::from_secs(15);
+/// The time between the starts of two fakes, which also spreads their heartbeats.
+const START_EVERY: Duration = Duration::from_millis(2);
+/// The time that the hub may take for the statuses of ten thousand members.
+const HEARD_DEADLINE: Duration = Duration::from_mins(10);
 /// Members that are made known side by side.
 const CREATED_AT_ONCE: usize = 32;
 /// Pods that each pretends to have.
@@ -58,9 +63,26 @@ pub(super) async fn start(count: usize, around: &Surroundings<'_>) -> Result<Vec
     let members: Api<MemberCluster> = Api::all(around.hub.client().await?);
     let made = futures::stream::iter(&names).map(|name| create(&members, name));
     made.buffer_unordered(CREATED_AT_ONCE).try_collect::<()>().await?;
-    let fakes = names.into_iter().enumerate().map(|(index, name)| Fake::new(name, index, around));
-    let fakes = fakes.collect::<Result<Vec<_>>>()?;
-    Ok(fakes.into_iter().map(|fake| tokio::spawn(fake.run())).collect())
+    let (mut fakes, mut pace) = (Vec::new(), tokio::time::interval(START_EVERY));
+    for (index, name) in names.into_iter().enumerate() {
+        pace.tick().await;
+        fakes.push(tokio::spawn(Fake::new(name, index, around)?.run()));
+    }
+    Ok(fakes)
+}
+
+/// Waits until the hub says of so many fakes that they are heard. It asks for one after the other, since a list of
+/// thousands, again and again, would be most of the hub's work.
+pub(super) async fn await_heard(count: usize, hub: &ControlPlane) -> Result<()> {
+    let members: Api<MemberCluster> = Api::all(hub.client().await?);
+    for name in (1..=count).map(name) {
+        wait_for(&format!("{name} to be reachable"), HEARD_DEADLINE, || async {
+            let member = members.get(&name).await?;
+            Ok(if super::is_reachable(&member) { Ok(()) } else { Err(format!("{:?}", member.status)) })
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 async fn create(members: &Api<MemberCluster>, name: &str) -> Result<()> {
@@ -241,9 +263,10 @@ impl Drop for AbortOnDrop {
 async fn beat(client: Client, hub: String, member: String) {
     let beats = Heartbeats { heartbeats: vec![Heartbeat { member, age_millis: 0 }] };
     loop {
+        // First: its registration has made a connection by then, which this shares.
+        tokio::time::sleep(HEARTBEAT_EVERY).await;
         // One that gets lost shows as silence, as it would of a real agent.
         let _ = post(&client, &hub, "/v1/heartbeats", &beats).await;
-        tokio::time::sleep(HEARTBEAT_EVERY).await;
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) async fn fill_hub(
 ) -> Result<()> {
     let kubectl = hub.kubectl();
     let definitions = ["clusterscoperollouts", "memberclusters", "rolloutactions"];
-    kubectl.apply_server_side(&format!("{}{}", custom_resources(&definitions)?, charts.hub.manifests)).await?;
+    kubectl.set_up(&format!("{}{}", custom_resources(&definitions)?, charts.hub.manifests)).await?;
     kubectl.await_resources(&definitions).await?;
     let mut objects = String::new();
     for (index, member) in members.iter().enumerate().filter(|(_, member)| !matches!(member.care, Care::Nobody)) {
@@ -68,7 +68,7 @@ pub(super) async fn join_hub(hub: &ControlPlane, kubeconfig: &Path, charts: &Cha
     let spec = MemberClusterSpec { connection: hosted(HUB), cordoned: false };
     let object = crds::yaml::to_string(&MemberCluster::new(HUB, spec)).context("failed to write a MemberCluster")?;
     let all = format!("{definitions}{}---\n{object}", charts.member.manifests);
-    hub.kubectl().apply_server_side(&all).await.context("failed to make the hub a member")?;
+    hub.kubectl().set_up(&all).await.context("failed to make the hub a member")?;
     charts.member.write_kubeconfig(hub, kubeconfig).await?;
     hosts::hand_over(hub, HUB, kubeconfig).await
 }
@@ -77,7 +77,7 @@ pub(super) async fn join_hub(hub: &ControlPlane, kubeconfig: &Path, charts: &Cha
 pub(super) async fn fill_member(plane: &ControlPlane, kubeconfig: &Path, charts: &Charts) -> Result<()> {
     let definitions = custom_resources(&["rolloutassignments"])?;
     let all = format!("{definitions}{}---\n{}", charts.member.manifests, samples::workloads("v1"));
-    plane.kubectl().apply_server_side(&all).await.with_context(|| format!("failed to fill {}", plane.name()))?;
+    plane.kubectl().set_up(&all).await.with_context(|| format!("failed to fill {}", plane.name()))?;
     charts.member.write_kubeconfig(plane, kubeconfig).await?;
     let client = plane.client().await?;
     wait_for(&format!("the workloads of {}", plane.name()), WORKLOADS_DEADLINE, || async {

@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 
 use crds::{Enrol, Renew};
 use e2e::assets::{Assets, Program};
-use e2e::node::Images;
 use e2e::playground::charts;
 use e2e::progress::Progress;
 use mutual_tls::{Identity, Role, client, new_key, request};
 
-use crate::common::installed::{Installed, MEMBERS, Newcomer, SYSTEM, answer, credentials};
+use crate::common::installed::{Installed, MEMBERS, NEXT_TAG, Newcomer, SYSTEM, answer, credentials, next_release};
 use crate::common::{V1, V2, V3};
 
 /// Members that only renew their certificates, played by the test.
@@ -21,18 +20,11 @@ const PLAYED: usize = 30;
 /// The time between two renewals of one of them: sooner than an agent would.
 const RENEW_EVERY: Duration = Duration::from_secs(4);
 const RENEWALS: usize = 1_000;
-/// The present release, and one that only has another name.
-const TAG: &str = env!("CARGO_PKG_VERSION");
-const NEXT_TAG: &str = "next";
 /// The lives of certificates and authorities, in seconds: these get a successor after 100, which signs after 120.
 const LIVES: &str = "certificateSeconds: 20\n      authoritySeconds: 160";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_renewals_two_new_authorities_and_an_upgrade_disturb_no_rollout() {
-    let next_release = |images: &mut Images| {
-        let (name, archive) = images.iter().find(|(name, _)| name.contains("global-controller")).unwrap();
-        images.extend([(name.replace(TAG, NEXT_TAG), archive.clone())]);
-    };
     let fleet = Installed::empty("certificates", &MEMBERS, next_release).await;
     let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
     let chart = charts::template(
@@ -105,7 +97,7 @@ async fn a_host_has_its_certificate_from_the_hub(fleet: &Installed) {
 
 /// Replaces one controller after the other while rollouts go on. Each changes each member once.
 async fn upgrade(fleet: &Installed) {
-    let (before, mut changes) = (generations(fleet).await, 0);
+    let (before, mut changes) = (fleet.generations().await, 0);
     let watch = tokio::spawn(longest_time_without_a_leader(fleet.addresses().await));
     let image =
         format!("statefulset/global-controller global-controller=registry.example.com/global-controller:{NEXT_TAG}");
@@ -121,18 +113,8 @@ async fn upgrade(fleet: &Installed) {
         }
     }
     watch.abort();
-    let after = generations(fleet).await;
+    let after = fleet.generations().await;
     assert_eq!(after, before.iter().map(|generation| generation + changes).collect::<Vec<_>>(), "{changes} changes");
-}
-
-/// The generation of the Deployment on each member: how often it was changed.
-async fn generations(fleet: &Installed) -> Vec<i64> {
-    let mut generations = Vec::new();
-    for member in &fleet.members {
-        let ask = ["-n", "shop", "get", "deployment", "checkout", "-o=jsonpath={.metadata.generation}"];
-        generations.push(member.kubectl().ok(&ask).await.unwrap().parse().unwrap());
-    }
-    generations
 }
 
 /// Says how long no controller led, each time that this was longer than before.

@@ -52,12 +52,27 @@ async fn the_page_follows_a_rollout_without_a_reload_and_shows_a_killed_agent_as
     browser.until("prod-eu-west back", &format!("{row} return row.dataset.stale === 'false';")).await;
 
     assert_eq!(browser.run("return window.loadedOnce === true;").await.unwrap(), json!(true), "the page was reloaded");
+    a_square_follows_every_change_of_its_member(&browser).await;
     let heading = browser.page.find(Locator::Css("h1")).await.unwrap().text().await.unwrap();
     assert_eq!(heading, "playground");
     playground.kill_part("controller-1").await.unwrap();
     browser.until("that the connection is lost", "return !document.getElementById('stale-banner').hidden;").await;
     tokio::time::timeout(Duration::from_secs(10), browser.page.clone().close()).await.unwrap().unwrap();
     down(playground).await;
+}
+
+/// The grid is drawn again only when it would look different, which each pair of states must.
+async fn a_square_follows_every_change_of_its_member(browser: &Browser) {
+    let script = "const [done] = arguments;
+        import('./fleet.js').then(({drawFleet}) => {
+            const said = (tone) => {
+                drawFleet([{name: 'm', entry: {data: {}}, verdict: {worst: {tone}}}], {version: -2});
+                return document.querySelector('#groups canvas').getAttribute('aria-label');
+            };
+            const tones = ['good', 'busy', 'calm', 'bad'];
+            done(tones.flatMap((from) => tones.filter((to) => from !== to && said(from) === said(to)).map((to) => [from, to])));
+        }).catch((error) => done(String(error)));";
+    assert_eq!(browser.page.execute_async(script, vec![]).await.unwrap(), json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

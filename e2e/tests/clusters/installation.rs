@@ -7,7 +7,7 @@ use e2e::harness::wait_for;
 use e2e::repository;
 use mutual_tls::{Role, client, new_key, request};
 
-use crate::common::installed::{Installed, MEMBERS, SYSTEM, answer};
+use crate::common::installed::{Installed, MEMBERS, answer};
 use crate::common::{PATIENCE, V1, V2, V3};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,6 +168,8 @@ async fn enrolled_anew_an_agent_comes_back(fleet: &Installed) {
     let before = member.kubectl().ok(&["get", "roas", "first", "-o", "jsonpath={.metadata.uid}"]).await.unwrap();
     // This one goes on running, with a connection under the old certificate.
     fleet.enroll(member, &["--no-agent"]).await;
+    let waiting = fleet.hub.kubectl().ok(&["-n", "rollout-enrolment", "get", "serviceaccounts"]).await.unwrap();
+    assert!(!waiting.contains(member.name()), "enroll has ended while the old certificate still counts: {waiting}");
     fleet.roll_out("first", V1).await;
     fleet.enroll(member, &[]).await;
     fleet.roll_out("first", V3).await;
@@ -177,13 +179,8 @@ async fn enrolled_anew_an_agent_comes_back(fleet: &Installed) {
 
 async fn removed_it_leaves_nothing_that_hangs(fleet: &Installed) {
     let hub = fleet.hub.kubectl();
-    let base = repository().join("deploy/hub");
-    let [install, uninstall] = ["install.yaml", "uninstall.yaml"].map(|file| base.join(file).display().to_string());
-    hub.ok(&["apply", "--server-side", "-f", &uninstall]).await.unwrap();
-    let job = "job/global-controller-uninstall";
-    hub.ok(&["-n", SYSTEM, "wait", "--for=condition=complete", job, "--timeout=100s"]).await.unwrap();
+    fleet.shell().await.follow("Removal without Helm").await;
     hub.ok(&["delete", "csro", "first", "--timeout=20s"]).await.unwrap();
-    hub.ok(&["delete", "-f", &install, "-f", &uninstall, "--timeout=100s"]).await.unwrap();
     let image = ["-n", "shop", "get", "deployment", "checkout", "-o=jsonpath={..image}"];
     assert_eq!(fleet.members[0].kubectl().ok(&image).await.unwrap(), V3, "workloads stay as they are");
 }

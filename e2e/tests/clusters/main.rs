@@ -34,6 +34,7 @@ mod metrics;
 mod monitoring;
 mod on_delete;
 mod on_hub;
+mod operations;
 mod overrides;
 mod own_etcd;
 mod past;

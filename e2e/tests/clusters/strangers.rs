@@ -4,10 +4,10 @@
 mod flood;
 mod routes;
 
-use e2e::harness::TestFolder;
+use e2e::harness::{TestFolder, wait_for};
 use e2e::playground::Options;
 
-use crate::common::{down, up};
+use crate::common::{PATIENCE, down, up};
 
 /// The member with an agent.
 const MEMBER: &str = "prod-us-east";
@@ -24,6 +24,14 @@ async fn each_caller_gets_what_is_meant_for_it_and_a_crowd_keeps_nobody_out() {
             "{{apiVersion: rollout.example.com/v1alpha1, kind: MemberCluster, metadata: {{name: {name}}}, spec: {{}}}}"
         );
         playground.kubectl().apply_server_side(&object).await.unwrap();
+    }
+    for (id, url) in playground.controllers() {
+        wait_for(&format!("{id} to know the members"), PATIENCE, || async {
+            let known = reqwest::get(format!("{url}/api/v1/clusters")).await?.text().await?;
+            Ok(if known.contains(EAGER) { Ok(()) } else { Err(known) })
+        })
+        .await
+        .unwrap();
     }
     routes::of_agents(&playground).await;
     routes::of_people_and_operations(&playground).await;

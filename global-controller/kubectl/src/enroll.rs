@@ -222,11 +222,15 @@ async fn await_agent(hub: &Hub, newcomer: &Newcomer) -> Result<ExitCode> {
     let Newcomer { name, seconds, namespace, hosted, .. } = newcomer;
     let mut said = None;
     let members: Api<MemberCluster> = Api::all(hub.client());
+    let accounts: Api<ServiceAccount> = Api::namespaced(hub.client(), ENROLMENT_NAMESPACE);
     for _ in 0..*seconds {
         let member = answer(members.get_opt(name)).await?;
         let Some(member) = member else { bail!("somebody has deleted MemberCluster {name}") };
         let conditions = member.status.map(|status| status.conditions).unwrap_or_default();
-        if conditions.iter().any(|one| one.type_ == "Reachable" && one.status == "True") {
+        let is_heard = conditions.iter().any(|one| one.type_ == "Reachable" && one.status == "True");
+        // The controller deletes the account when its token is used. Until then it hears an earlier certificate, which
+        // may be a stolen one.
+        if is_heard && (*hosted || answer(accounts.get_opt(name)).await?.is_none()) {
             println!("{name}: the hub hears {}", if *hosted { "its host" } else { "the agent" });
             return Ok(ExitCode::SUCCESS);
         }
@@ -244,7 +248,7 @@ async fn await_agent(hub: &Hub, newcomer: &Newcomer) -> Result<ExitCode> {
         return Ok(ExitCode::from(NOT_YET));
     }
     eprintln!(
-        "{name}: the hub has not heard the agent within {seconds} s. In the cluster, kubectl -n {namespace} get pods and \
+        "{name}: the hub has not heard the agent with its new certificate within {seconds} s. In the cluster, kubectl -n {namespace} get pods and \
          kubectl -n {namespace} logs daemonset/cluster-agent say why"
     );
     Ok(ExitCode::from(NOT_YET))

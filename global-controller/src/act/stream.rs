@@ -16,6 +16,7 @@ use crate::fault;
 use crate::http::speakers;
 use crate::keys::{self, Key};
 use crate::mirror::{self, Mirror};
+use crate::pictures::Pictures;
 use crate::records::read;
 use crate::world::World;
 
@@ -32,7 +33,7 @@ pub(crate) type Lines = mpsc::Receiver<Result<Bytes, std::io::Error>>;
 /// Opens the stream of one member, for which `peer` speaks. The read happens before the first line, so a failure is an
 /// HTTP error.
 pub(crate) async fn open(world: Arc<World>, peer: Peer, member: String) -> Result<Lines, ReadError> {
-    let mut wake = world.subscribe_assignments(&member);
+    let mut wake = world.pictures.streams.subscribe(&member);
     wake.mark_unchanged();
     let initial = current(&world, &member).await?;
     let (sender, lines) = mpsc::channel(LINES);
@@ -69,10 +70,10 @@ async fn current(world: &World, member: &str) -> Result<Vec<(String, RolloutAssi
             break page.revision;
         }
     };
-    if member == world.hub_member {
+    if member == world.pictures.hub_member {
         // They lie under all members: what the mirror shows by now is as new as what was read.
-        world.await_mirror(revision).await;
-        found.extend(on_hub(world, &world.mirror(), epoch, |_, _| true));
+        world.pictures.await_mirror(revision).await;
+        found.extend(on_hub(&world.pictures, &world.pictures.mirror(), epoch, |_, _| true));
     }
     Ok(found)
 }
@@ -80,7 +81,7 @@ async fn current(world: &World, member: &str) -> Result<Vec<(String, RolloutAssi
 /// The assignments of objects on the hub, as the agent there gets them, by their names there: those that are wanted by name
 /// and generation. There may be one for each member of a large fleet, so no other is copied.
 fn on_hub(
-    world: &World,
+    pictures: &Pictures,
     mirror: &Mirror,
     epoch: i64,
     is_wanted: impl Fn(&str, i64) -> bool,
@@ -88,7 +89,7 @@ fn on_hub(
     let present = mirror.on_hub().filter(|assignment| assignment.spec.fence.epoch >= epoch);
     let named = present.filter_map(|assignment| Some((assignment.spec.stands_for.as_ref()?.assignment(), assignment)));
     let wanted = named.filter(|(name, assignment)| is_wanted(name, assignment.spec.fence.generation));
-    wanted.map(|(name, assignment)| (name, assignment.clone().to_hub(&world.hub_member))).collect()
+    wanted.map(|(name, assignment)| (name, assignment.clone().to_hub(&pictures.hub_member))).collect()
 }
 
 /// The agent hung up, or should go to another replica.
@@ -108,21 +109,22 @@ impl Stream<'_> {
     async fn run(
         mut self,
         initial: Vec<(String, RolloutAssignment)>,
-        wake: &mut tokio::sync::watch::Receiver<u64>,
+        wake: &mut tokio::sync::watch::Receiver<()>,
     ) -> Result<(), Ended> {
         for (rollout, assignment) in initial {
             self.assign(rollout, assignment).await?;
         }
         let mut next_sign = Instant::now();
         let mut cut_off = self.world.cut_off.subscribe();
-        let mut asked = self.world.asked.subscribe();
+        let mut asked = self.world.pictures.streams.uploads_asked();
         let mut ask = true;
         loop {
             if *cut_off.borrow_and_update() {
                 return Err(Ended);
             }
-            let speaks = speakers::check(self.world, self.peer, self.member).map_err(|refusal| refusal.to_string());
-            if let Err(why) = self.world.check_certificate(self.peer).and(speaks) {
+            let speaks =
+                speakers::check(&self.world.pictures, self.peer, self.member).map_err(|refusal| refusal.to_string());
+            if let Err(why) = self.world.pictures.check_certificate(self.peer).and(speaks) {
                 tracing::warn!(why, member = self.member, "a member's stream ends");
                 return Err(Ended);
             }
@@ -131,7 +133,7 @@ impl Stream<'_> {
                 ask = true;
                 next_sign = Instant::now() + SIGN_OF_LIFE;
             }
-            if std::mem::take(&mut ask) && !self.world.mirror().is_uploaded(self.member) {
+            if std::mem::take(&mut ask) && !self.world.pictures.mirror().is_uploaded(self.member) {
                 self.line(&AssignmentEvent::Upload).await?;
             }
             for (rollout, assignment) in self.news() {
@@ -155,7 +157,7 @@ impl Stream<'_> {
 
     /// Assignments that are newer than what was sent. The mirror may lag behind the first read, never the other way.
     fn news(&mut self) -> Vec<(String, RolloutAssignment)> {
-        let mirror = self.world.mirror();
+        let mirror = self.world.pictures.mirror();
         let epoch = self.world.epoch(&mirror);
         let own = mirror
             .assignments_of(self.member)
@@ -163,14 +165,14 @@ impl Stream<'_> {
         let is_news = |name: &str, generation: i64| self.sent.get(name).is_none_or(|sent| *sent < generation);
         let own = own.filter(|(name, assignment)| is_news(name, assignment.spec.fence.generation));
         let mut news: Vec<_> = own.map(|(name, assignment)| (name.clone(), assignment.clone())).collect();
-        if self.member == self.world.hub_member {
-            news.extend(on_hub(self.world, &mirror, epoch, is_news));
+        if self.member == self.world.pictures.hub_member {
+            news.extend(on_hub(&self.world.pictures, &mirror, epoch, is_news));
         }
         news
     }
 
     async fn assign(&mut self, rollout: String, mut assignment: RolloutAssignment) -> Result<(), Ended> {
-        let is_understood = objects::is_understood(&self.world.mirror(), self.member, &assignment);
+        let is_understood = objects::is_understood(&self.world.pictures.mirror(), self.member, &assignment);
         if !is_understood {
             tracing::warn!(rollout, member = self.member, "an assignment is not sent: the agent is too old for it");
             return Ok(());

@@ -92,7 +92,7 @@ async fn report(world: &Arc<World>, member: &str, stands_for: &Value) -> (u16, b
     let request = request.body(Body::from(json!({"reports": [report]}).to_string())).unwrap();
     let answer = routes(world, Role::Member, member).oneshot(request).await.unwrap();
     world.catch_up().await;
-    (answer.status().as_u16(), world.mirror().report("m1", "a").is_some())
+    (answer.status().as_u16(), world.pictures.mirror().report("m1", "a").is_some())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,7 +32,7 @@ pub(crate) type ClientOf = Arc<dyn Fn(&str) -> Result<reqwest::Client, mutual_tl
 
 /// Posts while this replica leads.
 pub(crate) async fn run(world: Arc<World>, clients: ClientOf, stop: CancellationToken) {
-    let changes = world.bus.subscribe();
+    let changes = world.pictures.bus.subscribe();
     let pusher = Pusher { world, clients, pending: BTreeMap::new(), under_way: HashMap::new(), posts: JoinSet::new() };
     tokio::select! {
         () = stop.cancelled() => {}
@@ -79,7 +79,12 @@ impl Pusher {
 
     fn add(&mut self, dirty: Dirty) {
         let targets: Vec<Target> = if dirty.everything {
-            self.world.mirror().all_assignments().map(|(member, rollout)| (member.clone(), rollout.clone())).collect()
+            self.world
+                .pictures
+                .mirror()
+                .all_assignments()
+                .map(|(member, rollout)| (member.clone(), rollout.clone()))
+                .collect()
         } else {
             dirty.assignments.into_iter().collect()
         };
@@ -123,16 +128,16 @@ impl Pusher {
     /// The assignment, with the member whose agent gets it and the URL there, if that agent has a webhook and has not
     /// answered yet.
     fn wanted(&self, (member, rollout): &Target) -> Option<(String, String, RolloutAssignment)> {
-        let hub = self.world.hub();
-        let mirror = self.world.mirror();
+        let hub = self.world.pictures.hub();
+        let mirror = self.world.pictures.mirror();
         let epoch = self.world.epoch(&mirror);
         let assignment = mirror.assignment(member, rollout).filter(|one| one.spec.fence.epoch >= epoch)?;
-        let speaker = self.world.speaker(member, assignment);
+        let speaker = self.world.pictures.speaker(member, assignment);
         let endpoint = hub.member(speaker)?.spec.connection.endpoint.clone()?;
         let understood = objects::is_understood(&mirror, speaker, assignment);
         let answered = mirror.report(member, rollout).is_some_and(|one| one.status.fence >= assignment.spec.fence);
         let url = format!("{}/reconcile", endpoint.trim_end_matches('/'));
-        let sent = || assignment.clone().to_hub(&self.world.hub_member);
+        let sent = || assignment.clone().to_hub(&self.world.pictures.hub_member);
         (understood && !answered).then(|| (speaker.to_owned(), url, sent()))
     }
 
@@ -160,7 +165,7 @@ impl Pusher {
         pending.under_way = false;
         match posted {
             Posted::Delivered => {
-                let current = self.world.mirror().assignment(member, rollout).map(|one| one.spec.fence);
+                let current = self.world.pictures.mirror().assignment(member, rollout).map(|one| one.spec.fence);
                 if current.is_none_or(|current| current == fence) {
                     self.pending.remove(target);
                 } else {
@@ -168,7 +173,7 @@ impl Pusher {
                 }
             }
             Posted::Failed(reason) => {
-                let of = self.world.mirror().assignment(member, rollout).map(|one| one.spec.rollout.clone());
+                let of = self.world.pictures.mirror().assignment(member, rollout).map(|one| one.spec.rollout.clone());
                 let span = of.map_or_else(tracing::Span::none, |of| telemetry::line(&of.uid, of.run));
                 span.in_scope(|| {
                     tracing::warn!(member, rollout, %fence, reason, "the agent's webhook did not take an assignment");

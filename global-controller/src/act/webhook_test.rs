@@ -61,7 +61,7 @@ async fn pushing(folder: &Path, agent: &Agent) -> (Arc<World>, CancellationToken
     let (world, stop) = (open(folder).await, CancellationToken::new());
     tokio::spawn(follow(Arc::clone(&world), stop.clone()));
     let spec = json!({"connection": {"endpoint": agent.listen().await}});
-    world.hub_mut().put(MemberCluster::new("m1", serde_json::from_value(spec).unwrap()));
+    world.pictures.change_hub(|hub| hub.put(MemberCluster::new("m1", serde_json::from_value(spec).unwrap())));
     write(&world, vec![put(keys::EPOCH.to_owned(), &EPOCH).unwrap()]).await;
     tokio::spawn(run(Arc::clone(&world), Arc::new(|_| Ok(reqwest::Client::new())), stop.clone()));
     (world, stop)
@@ -74,7 +74,7 @@ async fn assign(world: &World, rollout: &str, epoch: i64) -> i64 {
         "fence": {"epoch": epoch, "generation": 0}, "deadlineSeconds": 600,
     });
     write(world, vec![put(keys::assignment("m1", rollout), &spec).unwrap()]).await;
-    world.mirror().assignment("m1", rollout).unwrap().spec.fence.generation
+    world.pictures.mirror().assignment("m1", rollout).unwrap().spec.fence.generation
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,10 +107,10 @@ async fn semantics_41_nothing_of_an_earlier_epoch_is_posted_nor_what_was_answere
     stop.cancel();
     let (stop, next) = (CancellationToken::new(), Agent::default());
     let spec = json!({"connection": {"endpoint": next.listen().await}});
-    world.hub_mut().put(MemberCluster::new("m1", serde_json::from_value(spec).unwrap()));
+    world.pictures.change_hub(|hub| hub.put(MemberCluster::new("m1", serde_json::from_value(spec).unwrap())));
     let pusher = tokio::spawn(run(Arc::clone(&world), Arc::new(|_| Ok(reqwest::Client::new())), stop.clone()));
     tokio::task::yield_now().await;
-    world.bus.send(crate::bus::Change::Everything);
+    world.pictures.bus.send(crate::bus::Change::Everything);
     assert_eq!(next.after(0).await, [0; 0]);
     stop.cancel();
     pusher.await.unwrap();

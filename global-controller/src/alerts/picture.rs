@@ -7,7 +7,7 @@ use rollout_core::{Alert, AlertKind, Millis, Severity, alerts};
 
 use crate::bus::Dirty;
 use crate::clock;
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// Alerts that last and are told. A thousand rollouts that all stand still are too many to read; then the gravest are
 /// told, and one that says how many there are.
@@ -29,16 +29,16 @@ pub(super) struct Picture {
 impl Picture {
     /// Looks at the rollouts that changed; with `refresh` also at all of which there is something to tell, since the
     /// words may be others by now. True if there may be something else to tell.
-    pub fn update(&mut self, world: &World, dirty: &Dirty, refresh: bool) -> bool {
+    pub fn update(&mut self, pictures: &Pictures, dirty: &Dirty, refresh: bool) -> bool {
         let mut uids: BTreeSet<String> = dirty.rollouts.clone();
         if dirty.everything {
-            uids.extend(world.mirror().rollouts().cloned());
+            uids.extend(pictures.mirror().rollouts().cloned());
         }
         if dirty.everything || refresh {
             uids.extend(self.rollouts.keys().cloned());
         }
         let now = clock::now_millis();
-        let silent = |uid: &String| world.mirror().rollout(uid).map(|stored| stored.state.header.alerts.is_empty());
+        let silent = |uid: &String| pictures.mirror().rollout(uid).map(|stored| stored.state.header.alerts.is_empty());
         let (mut told, mut gone, mut changed) = (Vec::new(), Vec::new(), false);
         for uid in uids {
             match silent(&uid) {
@@ -53,10 +53,10 @@ impl Picture {
         if told.is_empty() {
             return changed;
         }
-        let members = world.member_facts();
+        let members = pictures.member_facts();
         for uid in told {
-            let told = world.contain(&uid, || {
-                let look = world.look(&uid, &members);
+            let told = pictures.contain(&uid, || {
+                let look = pictures.look(&uid, &members);
                 alerts(&look.state, &look.inputs)
             });
             self.rollouts.insert(uid, told.unwrap_or_default());

@@ -6,20 +6,20 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use rollout_core::{Desired, Inputs, Map, MemberFacts, RolloutState, decide, lint, lint_assignments};
 
 use super::Fault;
-use crate::look::Look;
-use crate::world::World;
+use crate::pictures::Look;
+use crate::pictures::Pictures;
 
 /// The number of rollouts, of hub and store, and the faults in them.
-pub(super) fn all(world: &World) -> (usize, BTreeSet<Fault>) {
-    let members = world.member_facts();
-    let uids = world.rollouts();
-    let faults = uids.iter().flat_map(|uid| of_rollout(world, uid, &members)).collect();
+pub(super) fn all(pictures: &Pictures) -> (usize, BTreeSet<Fault>) {
+    let members = pictures.member_facts();
+    let uids = pictures.rollouts();
+    let faults = uids.iter().flat_map(|uid| of_rollout(pictures, uid, &members)).collect();
     (uids.len(), faults)
 }
 
-fn of_rollout(world: &World, uid: &str, members: &Map<MemberFacts>) -> Vec<Fault> {
+fn of_rollout(pictures: &Pictures, uid: &str, members: &Map<MemberFacts>) -> Vec<Fault> {
     let linted = catch_unwind(AssertUnwindSafe(|| {
-        let Look { state, mut inputs, .. } = world.look(uid, members);
+        let Look { state, mut inputs, .. } = pictures.look(uid, members);
         inputs.desired = as_new_as_the_state(&state, inputs.desired);
         let subject = format!("rollout {} ({uid})", state.header.name);
         broken(&state, &inputs).into_iter().map(|broken| Fault::new(subject.clone(), broken)).collect()

@@ -14,7 +14,7 @@ const REOPEN_AFTER_MILLIS = 12_000;
 // The browser gives up for good when it is refused; then we ask again.
 const RETRY_MILLIS = 2_000;
 // Rows and cards beyond these would make the page slow and help nobody.
-const MAX_ROWS = 500;
+const MAX_ROWS = 100;
 const MAX_CARDS = 50;
 // Objects of a payload that its card names.
 const MAX_OBJECTS = 10;
@@ -179,6 +179,7 @@ function applySnapshot(snapshot) {
   state.leader = snapshot.leader;
   if (snapshot.fleet) state.fleet = snapshot.fleet;
   state.clusters.clear();
+  state.names = null;
   for (const cluster of snapshot.clusters ?? []) putCluster(cluster, now);
   state.rollouts.clear();
   for (const rollout of snapshot.rollouts ?? []) state.rollouts.set(rollout.name, { data: rollout, receivedAt: now });
@@ -201,7 +202,7 @@ function setServerTime(serverNow) {
 function putCluster(cluster, now) {
   const before = state.clusters.get(cluster.name)?.data;
   if (!before) state.names = null;
-  if (JSON.stringify(before?.labels) !== JSON.stringify(cluster.labels) || !before) state.version += 1;
+  if (!before || JSON.stringify(before.labels) !== JSON.stringify(cluster.labels)) state.version += 1;
   const age = cluster.lastHeartbeatAgeMillis;
   state.clusters.set(cluster.name, {
     data: cluster,
@@ -677,7 +678,7 @@ const people = { user: null, rights: new Map() }; // rights: name of a rollout -
 // Who looks at this page; without an answer that lets us in, the way in is shown.
 async function askWho() {
   try {
-    const [me, look] = await Promise.all([fetch("api/v1/me"), fetch("api/v1/clusters", { method: "HEAD" })]);
+    const [me, look] = await Promise.all([fetch("api/v1/me"), fetch("api/v1/rollouts", { method: "HEAD" })]);
     byId("login").hidden = look.status !== 401 && look.status !== 403;
     if (look.status === 403) setText(byId("login-note"), "You may not see rollouts: ask for the verb list on clusterscoperollouts.");
     people.user = me.ok ? (await me.json()).user : null;

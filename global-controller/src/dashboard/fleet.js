@@ -137,7 +137,7 @@ function newRow(label, value, narrow) {
 // Nothing is drawn again that looks the same: this runs each second.
 function drawRow(row, members, side) {
   const across = Math.max(1, Math.floor(row.root.clientWidth / (side + GAP)));
-  const key = `${side} ${across} ${theme.matches} ${members.map(({ state }) => state[0]).join("")}`;
+  const key = `${side} ${across} ${theme.matches} ${members.map(({ state }) => state).join()}`;
   Object.assign(row, { members, side, across });
   if (row.drawn === key) return;
   row.drawn = key;

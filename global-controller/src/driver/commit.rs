@@ -11,6 +11,7 @@ use rollout_core::{Command, Decision, History, Millis, RolloutState};
 use tracing::Instrument as _;
 
 use super::recorder::{BASE_EVERY, MAX_RECORDED_BYTES};
+use crate::pictures::Pictures;
 use crate::records::{HeaderRecord, HubRecord, PlanRecord, Replayable, put, read, record_of};
 use crate::world::World;
 use crate::{fault, keys, past};
@@ -66,9 +67,9 @@ pub(super) enum Outcome {
 }
 
 /// The condition that the record of the hub's past is still as it was seen.
-pub(super) fn hub_condition(world: &World) -> When {
+pub(super) fn hub_condition(pictures: &Pictures) -> When {
     let key = keys::HUB.to_owned();
-    match world.mirror().hub_revision {
+    match pictures.mirror().hub_revision {
         Some(revision) => When::At { key, revision },
         None => When::Absent { key },
     }
@@ -106,7 +107,7 @@ impl Commit<'_> {
         }];
         when.extend(self.claimed_on(decision));
         if decision.commands.contains(&Command::AcceptHub) {
-            when.push(hub_condition(self.world));
+            when.push(hub_condition(&self.world.pictures));
         }
         if decision.state.header.runs_started > before.state.header.runs_started {
             fault::pass(self.world, fault::Stage::Plan);
@@ -116,10 +117,10 @@ impl Commit<'_> {
         if matches!(outcome, Outcome::Committed { .. }) {
             past::end_traces(&before.state, &decision.state);
             for event in &record.events {
-                tracing::info!(rollout = record.rollout, reason = event.reason, message = event.message, "decided");
+                tracing::info!(rollout = record.rollout, reason = event.reason, detail = event.message, "decided");
             }
             // One that is gone from the hub has nobody who would read of it.
-            let object = self.world.hub().rollout_by_uid(self.uid).cloned();
+            let object = self.world.pictures.hub().rollout_by_uid(self.uid).cloned();
             if let Some(object) = object {
                 let dropped = self.world.events.announce(&object.object_ref(&()), record.events);
                 self.world.metrics.events_dropped.inc_by(dropped);
@@ -148,7 +149,7 @@ impl Commit<'_> {
         self.world.metrics.observe("commit", word, started);
         match result? {
             TxnOutcome::Committed { revision } => {
-                self.world.await_mirror(revision).await;
+                self.world.pictures.await_mirror(revision).await;
                 Ok(Outcome::Committed { revision })
             }
             TxnOutcome::Conflict { current } => Err(Error::Conflict { found: current }),
@@ -158,7 +159,7 @@ impl Commit<'_> {
 
     /// The conditions that claims make: what is claimed must be free, and what is released must be as it was seen.
     fn claimed_on(&self, decision: &Decision) -> Vec<When> {
-        let mirror = self.world.mirror();
+        let mirror = self.world.pictures.mirror();
         let conditions = decision.commands.iter().filter_map(|command| match command {
             Command::Claim { member, target, .. } => Some(When::Absent { key: keys::claim(member, target) }),
             Command::Release { member, target } => mirror
@@ -201,7 +202,7 @@ impl Commit<'_> {
                     operations.push(Op::Delete { key: keys::claim(member, target) });
                 }
                 Command::AcceptHub => {
-                    let accepted = self.world.mirror().hub.accepted + 1;
+                    let accepted = self.world.pictures.mirror().hub.accepted + 1;
                     operations.push(put(keys::HUB.to_owned(), &HubRecord { accepted, rewound: None })?);
                 }
                 // Events are published after the commit; the finalizer's release is in the header.
@@ -232,8 +233,12 @@ impl Commit<'_> {
     /// does not is gone.
     fn manifests(&self, decided_on: &Before, revision: &Revision, payload: &Payload) -> Result<Vec<Manifest>, Error> {
         let Some(wanted) = payload.manifests() else { return Ok(Vec::new()) };
-        let on_hub =
-            self.world.hub().rollout_by_uid(self.uid).and_then(|object| Some(object.spec()?.manifests.clone()));
+        let on_hub = self
+            .world
+            .pictures
+            .hub()
+            .rollout_by_uid(self.uid)
+            .and_then(|object| Some(object.spec()?.manifests.clone()));
         match on_hub.filter(|found| Manifests::of(found) == *wanted) {
             Some(found) => Ok(found),
             // It was changed a moment ago, and is decided about afresh.
@@ -277,7 +282,7 @@ impl Commit<'_> {
     /// The operations that remove a member's assignment and report. A recreated rollout of the same name may have taken
     /// the keys over; those are not ours to remove.
     fn forget(&self, member: &str, rollout: &str) -> Vec<Op> {
-        let mirror = self.world.mirror();
+        let mirror = self.world.pictures.mirror();
         let ours = mirror.assignment(member, rollout).is_some_and(|one| one.spec.rollout.uid == self.uid);
         // The report too, also one that still is about a rollout of the same name before: nobody else would remove it.
         let keys = [keys::assignment(member, rollout), keys::report(member, rollout)];
@@ -314,7 +319,7 @@ impl Commit<'_> {
     /// Removes the records of a rollout that is gone from the hub and from every member. The header goes last, so
     /// that a crash in between is finished by the next leader.
     async fn clean_up(&self, state: &RolloutState) -> Result<Outcome, Error> {
-        let spent = state.is_spent() && self.world.hub().rollout_by_uid(self.uid).is_none();
+        let spent = state.is_spent() && self.world.pictures.hub().rollout_by_uid(self.uid).is_none();
         if !spent {
             return Ok(Outcome::Nothing);
         }

@@ -65,7 +65,7 @@ async fn obey_until(world: &World, run: i64, stage: &Stage) {
     let patience = Instant::now() + PATIENCE;
     loop {
         let (assigned, reported, latest) = {
-            let mirror = world.mirror();
+            let mirror = world.pictures.mirror();
             let latest = mirror.rollout("u").and_then(|stored| stored.state.run().cloned());
             (mirror.assigned("u"), mirror.reported("u"), latest)
         };
@@ -82,7 +82,7 @@ async fn obey_until(world: &World, run: i64, stage: &Stage) {
             }
         }
         for name in assigned.keys() {
-            world.presence().hear_here(name, Instant::now());
+            world.pictures.hear_here(name);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -95,9 +95,9 @@ async fn a_fleet_gets_a_revision_in_waves_and_goes_back_from_a_bad_one() {
     let stop = CancellationToken::new();
     let following = tokio::spawn(follow(Arc::clone(&world), stop.clone()));
     let members: Vec<String> = (0..MEMBERS).map(|number| format!("m{number:02}")).collect();
-    world.hub_mut().fill(vec![rollout(1, "v2", &members)], &members);
+    world.pictures.change_hub(|hub| hub.fill(vec![rollout(1, "v2", &members)], &members));
     {
-        let (mut presence, now) = (world.presence(), Instant::now());
+        let (mut presence, now) = (world.pictures.presence(), Instant::now());
         presence.begin_term(now);
         for name in &members {
             presence.hear_here(name, now);
@@ -108,16 +108,16 @@ async fn a_fleet_gets_a_revision_in_waves_and_goes_back_from_a_bad_one() {
         let world = Arc::clone(&world);
         async move {
             world.catch_up().await;
-            let mut changes = world.bus.subscribe();
+            let mut changes = world.pictures.bus.subscribe();
             Driver::new(&world, fence, 1).go_on(&mut changes).await;
         }
     });
     obey_until(&world, 1, &Stage::Succeeded).await;
-    world.hub_mut().fill(vec![rollout(2, "bad", &members)], &members);
-    world.bus.send(crate::bus::Change::Rollout { uid: "u".to_owned() });
+    world.pictures.change_hub(|hub| hub.fill(vec![rollout(2, "bad", &members)], &members));
     obey_until(&world, 2, &Stage::RolledBack).await;
-    let images =
-        |member: &String| world.mirror().reported("u")[member].workload.as_ref().unwrap().images["app"].clone();
+    let images = |member: &String| {
+        world.pictures.mirror().reported("u")[member].workload.as_ref().unwrap().images["app"].clone()
+    };
     assert_eq!(members.iter().map(images).filter(|image| image == "v2").count(), MEMBERS);
     assert_eq!(world.metrics.invariant_violations.get(), 0);
     driving.abort();

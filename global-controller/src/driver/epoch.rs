@@ -63,7 +63,7 @@ async fn establish(world: &World, keeper: &EpochKeeper, fence: Fence) -> Result<
         .transpose()
         .context("the stored epoch is no number")?;
     let proof = world.store.get(keys::WENT_BACK).await.context("failed to read whether the store went back")?;
-    let told = stored.and_then(|stored| world.told_epoch(stored));
+    let told = stored.and_then(|stored| world.pictures.told_epoch(stored));
     // A restored store's own epoch is above the one that the backup holds: then this one is raised, once.
     let least = i64::try_from(world.store.embedded().map_or(1, federated_store::Embedded::epoch))
         .context("the store's epoch is no number of seconds")?;
@@ -88,7 +88,7 @@ async fn establish(world: &World, keeper: &EpochKeeper, fence: Fence) -> Result<
         TxnOutcome::Committed { revision } => {
             tracing::warn!(epoch, ?cause, "the store has a new epoch: members are asked for what they have");
             world.metrics.recoveries.inc();
-            world.await_mirror(revision).await;
+            world.pictures.await_mirror(revision).await;
             Ok(epoch)
         }
         other => bail!("another replica was quicker: {other:?}"),

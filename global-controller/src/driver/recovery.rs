@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::{Driver, Ended, RETRY_PAUSE, Turn};
 use crate::keys;
+use crate::pictures::Pictures;
 use crate::records::{RecoveryRecord, put};
-use crate::world::World;
 
 /// The pause between two looks at which members have told.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -26,10 +26,10 @@ impl Driver<'_> {
     /// Learns anew what was lost. `None`: that is done, or there was nothing to learn, and deciding may begin. Else the
     /// reason why this replica must stop deciding.
     pub(super) async fn recover(&mut self) -> Option<Ended> {
-        let open = self.world.mirror().recovery.filter(|recovery| recovery.open)?;
+        let open = self.world.pictures.mirror().recovery.filter(|recovery| recovery.open)?;
         tracing::warn!(epoch = open.epoch, cause = ?open.cause, "nothing is decided until members have told what they have");
-        await_uploads(self.world).await;
-        for uid in self.world.rollouts() {
+        await_uploads(&self.world.pictures).await;
+        for uid in self.world.pictures.rollouts() {
             if let Some(ended) = self.adopt(&uid).await {
                 return Some(ended);
             }
@@ -41,7 +41,7 @@ impl Driver<'_> {
         let mut failures = 0;
         while failures < ATTEMPTS {
             let members = self.members().await;
-            let look = self.world.look(uid, &members);
+            let look = self.world.pictures.look(uid, &members);
             if !is_recovering(&look.state, &look.inputs) || !self.is_ours(uid) {
                 return None;
             }
@@ -62,7 +62,7 @@ impl Driver<'_> {
         loop {
             match self.mark_closed(open).await {
                 Ok(TxnOutcome::Committed { revision }) => {
-                    self.world.await_mirror(revision).await;
+                    self.world.pictures.await_mirror(revision).await;
                     tracing::info!(epoch = open.epoch, "what was lost is adopted as far as it is known");
                     return None;
                 }
@@ -86,11 +86,11 @@ impl Driver<'_> {
 
 /// Waits until all members that can be reached have told, at most [`PATIENCE`], and until the hub was listed, without a
 /// limit: its statuses are half of what is known.
-async fn await_uploads(world: &World) {
+async fn await_uploads(pictures: &Pictures) {
     let patience = Instant::now() + PATIENCE;
     loop {
-        let waits = is_awaited(world) && Instant::now() < patience;
-        if world.hub().is_fresh(Instant::now()) && !waits {
+        let waits = is_awaited(pictures) && Instant::now() < patience;
+        if pictures.hub().is_fresh(Instant::now()) && !waits {
             return;
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -98,7 +98,7 @@ async fn await_uploads(world: &World) {
 }
 
 /// True if any member may still tell what it has.
-fn is_awaited(world: &World) -> bool {
-    let facts = world.member_facts();
+fn is_awaited(pictures: &Pictures) -> bool {
+    let facts = pictures.member_facts();
     facts.values().any(|facts| !facts.uploaded && facts.reachable != Reachability::Unreachable)
 }

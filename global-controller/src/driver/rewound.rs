@@ -6,25 +6,25 @@ use rollout_core::{Desired, HubFacts, Map, MemberFacts, went_back};
 use tokio::time::Instant;
 
 use super::commit::hub_condition;
-use super::{Driver, FACTS_FOR, RETRY_PAUSE};
+use super::{Driver, RETRY_PAUSE};
+use crate::pictures::Pictures;
 use crate::records::{HubRecord, Rewound, put};
-use crate::world::World;
 use crate::{clock, keys};
 
 impl Driver<'_> {
     /// The facts about the members. The look at the rollouts comes after it: a hub that lacks members has been found
     /// out by then.
-    pub(super) async fn members(&mut self) -> Map<MemberFacts> {
+    pub(super) async fn members(&self) -> Map<MemberFacts> {
         loop {
-            let members = self.facts();
-            let known = self.world.mirror().hub.rewound.is_some();
-            let Some(told) = hub_went_back(self.world).filter(|_| !known) else { return members };
+            let members = self.world.pictures.member_facts();
+            let known = self.world.pictures.mirror().hub.rewound.is_some();
+            let Some(told) = hub_went_back(&self.world.pictures).filter(|_| !known) else { return members };
             tracing::error!(
                 told,
                 "the hub was restored from an older backup: everything holds until a person accepts it"
             );
             match self.record(told).await {
-                Ok(TxnOutcome::Committed { revision }) => self.world.await_mirror(revision).await,
+                Ok(TxnOutcome::Committed { revision }) => self.world.pictures.await_mirror(revision).await,
                 // Another leader decides, and whatever is decided here is not committed any more.
                 Ok(TxnOutcome::Fenced) => return members,
                 Ok(TxnOutcome::Conflict { .. }) => tokio::time::sleep(RETRY_PAUSE).await,
@@ -36,33 +36,20 @@ impl Driver<'_> {
         }
     }
 
-    /// The facts about the members: the same value as before while nothing is new, which decisions see at once.
-    fn facts(&mut self) -> Map<MemberFacts> {
-        let known = &mut self.members;
-        if known.looked_at.is_none_or(|at| at.elapsed() > FACTS_FOR) {
-            known.looked_at = Some(Instant::now());
-            let facts = self.world.member_facts();
-            if facts != known.facts {
-                known.facts = facts;
-            }
-        }
-        known.facts.clone()
-    }
-
     async fn record(&self, told: String) -> Result<TxnOutcome, WriteError> {
-        let accepted = self.world.mirror().hub.accepted;
+        let accepted = self.world.pictures.mirror().hub.accepted;
         let record = HubRecord { accepted, rewound: Some(Rewound { since: clock::now_millis(), told }) };
         let operation =
             put(keys::HUB.to_owned(), &record).map_err(|error| WriteError::Invalid { reason: error.to_string() })?;
-        let condition = hub_condition(self.world);
+        let condition = hub_condition(&self.world.pictures);
         self.world.store.txn(Some(self.fence), vec![condition], vec![operation]).await
     }
 }
 
 /// The proof that the hub went back, if there is one.
-fn hub_went_back(world: &World) -> Option<String> {
-    let hub = world.hub();
-    let mirror = world.mirror();
+fn hub_went_back(pictures: &Pictures) -> Option<String> {
+    let hub = pictures.hub();
+    let mirror = pictures.mirror();
     // What was seen before this leader's own list may be older than what the leader before it decided on.
     if !hub.is_fresh(Instant::now()) {
         return None;

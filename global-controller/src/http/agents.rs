@@ -1,8 +1,6 @@
 //! `/v1`: the routes that agents call, and those that replicas call of each other. The certificate says who calls.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Query, Request, State};
@@ -22,7 +20,6 @@ use tokio::time::Instant;
 
 use crate::act::stream;
 use crate::budgets::Write;
-use crate::bus::Change;
 use crate::clock::{self, millis};
 use crate::http::refusal::Refusal;
 use crate::http::{guard, reports, samples, speakers, uploads};
@@ -69,7 +66,7 @@ async fn check(
     request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
-    if let Err(why) = world.check_certificate(&peer) {
+    if let Err(why) = world.pictures.check_certificate(&peer) {
         return Ok((Extension(LastAnswer), Refusal::Forbidden(why)).into_response());
     }
     let path = request.uri().path();
@@ -88,7 +85,7 @@ async fn register(
     for version in [&mut info.agent_version, &mut info.kubernetes_version] {
         *version = version.chars().take(MAX_VERSION_CHARS).collect();
     }
-    if world.mirror().member(&member).and_then(|known| known.info.as_ref()) == Some(&info) {
+    if world.pictures.mirror().member(&member).and_then(|known| known.info.as_ref()) == Some(&info) {
         return Ok(StatusCode::NO_CONTENT);
     }
     Refusal::unless_affordable(&world, &member, Write::Register)?;
@@ -118,19 +115,9 @@ async fn heartbeats(
     let now = Instant::now();
     let brought: Vec<String> = heartbeats.iter().map(|one| one.member.clone()).collect();
     let inquiries = world.inquiries.hand(&peer.name, &brought, now);
-    let mut news = Vec::new();
-    let mut presence = world.presence();
-    for heartbeat in heartbeats {
-        let at = now.checked_sub(Duration::from_millis(heartbeat.age_millis));
-        if at.is_some_and(|at| presence.hear(&heartbeat.member, at, now)) {
-            news.push(heartbeat.member);
-        }
-    }
-    let age_millis: BTreeMap<_, _> = presence.ages(now).map(|(name, age)| (name.clone(), millis(age))).collect();
-    drop(presence);
-    for name in news {
-        world.bus.send(Change::Member { name });
-    }
+    world.pictures.hear_elsewhere(heartbeats.into_iter().map(|one| (one.member, one.age_millis)));
+    let age_millis =
+        world.pictures.presence().ages(Instant::now()).map(|(name, age)| (name.clone(), millis(age))).collect();
     Ok(Json(Ages { age_millis, inquiries }).into_response())
 }
 

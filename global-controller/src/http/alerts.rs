@@ -90,7 +90,7 @@ async fn receive(State(webhook): State<Webhook>, request: Request) -> Result<Sta
     let body = body.map_err(|_| Refusal::Unfit("the body took too long".to_owned()))?;
     let Json(Notification { alerts }) = body.map_err(|error| Refusal::Unfit(error.body_text()))?;
     let world = &webhook.world;
-    let (operations, left_out) = changes(world.mirror().alerts(), alerts, clock::now_millis());
+    let (operations, left_out) = changes(world.pictures.mirror().alerts(), alerts, clock::now_millis());
     if left_out > 0 {
         world.metrics.alerts_left_out.inc_by(left_out);
         tracing::warn!(left_out, "alerts were told that are too large or too many to be kept");
@@ -108,7 +108,7 @@ async fn receive(State(webhook): State<Webhook>, request: Request) -> Result<Sta
 impl Webhook {
     /// Checks the token: only who has it may say what takes a fleet back.
     async fn authorize(&self, headers: &HeaderMap) -> Result<(), Refusal> {
-        let Some(credentials) = self.world.settings().alerts.webhook.clone() else {
+        let Some(credentials) = self.world.pictures.settings().alerts.webhook.clone() else {
             return Err(Refusal::Forbidden(
                 "alerts.webhook is not configured, so nobody may tell of alerts".to_owned(),
             ));

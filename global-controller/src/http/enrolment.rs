@@ -151,7 +151,7 @@ impl Office {
         if !is_dns_label(member) {
             return Err(Refusal::Unfit(format!("'{member}' is no name of a member")));
         }
-        self.world.check_member(member).map_err(Refusal::Forbidden)?;
+        self.world.pictures.check_member(member).map_err(Refusal::Forbidden)?;
         let stored = self.world.store.get(&keys::enrolment(member)).await;
         let stored = stored.map_err(|error| Refusal::Unavailable(error.to_string()))?;
         let before = stored.as_ref().and_then(|found| read::<EnrolmentRecord>(&keys::enrolment(member), &found.value));

@@ -18,8 +18,8 @@ pub(super) async fn serve(
     State(world): State<Arc<World>>,
     Path(name): Path<String>,
 ) -> Result<Json<RolloutHistory>, Refused> {
-    let uid = uid_of(&world, &name)?;
-    let mirror = world.mirror();
+    let uid = uid_of(&world.pictures, &name)?;
+    let mirror = world.pictures.mirror();
     let stored = mirror.rollout(&uid);
     Ok(Json(stored.map_or_else(|| told(&RolloutState::new(&name, &uid)), |stored| told(&stored.state))))
 }
@@ -29,7 +29,7 @@ pub(super) async fn payload(
     State(world): State<Arc<World>>,
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Json<FullPayload>, Refused> {
-    let uid = uid_of(&world, &name)?;
+    let uid = uid_of(&world.pictures, &name)?;
     let found = objects::payload(&world, &uid, &Revision(revision.clone())).await;
     let found = found.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
     let unknown = || (StatusCode::NOT_FOUND, format!("nobody knows the payload of revision {revision}"));

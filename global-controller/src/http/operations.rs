@@ -64,10 +64,10 @@ async fn ready(State(world): State<Arc<World>>) -> Response {
     if world.store.leadership().borrow().leader.is_none() {
         missing.push("the store has no leader");
     }
-    if !world.is_mirrored() {
+    if !world.pictures.is_mirrored() {
         missing.push("the store was not read yet");
     }
-    if !world.hub().is_complete() {
+    if !world.pictures.hub().is_complete() {
         missing.push("the hub was not read yet");
     }
     if *world.clock_off.borrow() {

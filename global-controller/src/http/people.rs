@@ -128,7 +128,7 @@ async fn decisions(
     let limit = query.limit.unwrap_or(DECISIONS.0).clamp(1, DECISIONS.1);
     let prefix = match &query.rollout {
         None => keys::DECISIONS.to_owned(),
-        Some(name) => keys::decisions_of(&uid_of(&world, name)?),
+        Some(name) => keys::decisions_of(&uid_of(&world.pictures, name)?),
     };
     let mut records = past::recent_decisions(&world, &prefix, PAGE).await.map_err(unread)?;
     records.sort_by_key(|record| (record.at, record.number));
@@ -155,7 +155,7 @@ async fn replayable(
     Query(query): Query<ReplayableQuery>,
 ) -> Result<Json<TakenPage>, Refused> {
     let ReplayableQuery { rollout, after } = query;
-    let uid = uid_of(&world, &rollout)?;
+    let uid = uid_of(&world.pictures, &rollout)?;
     let after = keys::decision(&uid, after);
     let page = world.store.range(&keys::decisions_of(&uid), Some(&after), REPLAYABLE_AT_ONCE).await.map_err(unread)?;
     let read = |item: &KeyValue| Some(Taken { uid: uid.clone(), record: read(&item.key, &item.value)? });

@@ -22,6 +22,7 @@ use super::guard::is_local;
 use crate::back_test::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
 use crate::clock;
 use crate::hub::HubRollout;
+use crate::pictures::Pictures;
 use crate::world::World;
 
 /// Largest body: an object of the hub has at most 1.5 MiB.
@@ -71,7 +72,7 @@ async fn answer(planner: &Planner, is_local: bool, request: PlanRequest) -> Resu
     if seconds.is_some() && !is_local {
         return Err((StatusCode::FORBIDDEN, NOT_FROM_AFAR.to_owned()));
     }
-    let (mut answer, gates) = look(&planner.world, rollout, &members, seconds.is_some())?;
+    let (mut answer, gates) = look(&planner.world.pictures, rollout, &members, seconds.is_some())?;
     if let Some(seconds) = seconds {
         answer.back_test = Some(test(planner, gates, seconds).await?);
     }
@@ -86,17 +87,17 @@ fn fitting(seconds: i64) -> Result<i64, Refused> {
 
 /// The plan of the rollout; and its gates, where they are to be tried.
 fn look(
-    world: &World,
+    pictures: &Pictures,
     object: ClusterScopeRollout,
     beside: &[MemberCluster],
     is_tried: bool,
 ) -> Result<(PlanAnswer, Vec<(usize, Rehearsal)>), Refused> {
-    if !world.hub().is_complete() || !world.is_mirrored() {
+    if !pictures.hub().is_complete() || !pictures.is_mirrored() {
         let why = "this replica has not read the hub and the store yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, why));
     }
-    let mut members = world.member_facts();
-    members.extend(beside.iter().map(|member| (member.name_any(), world.facts_of(member))));
+    let mut members = pictures.member_facts();
+    members.extend(beside.iter().map(|member| (member.name_any(), pictures.facts_of(member))));
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = HubRollout::new(object);
     let rollout = match object.desired() {
@@ -107,7 +108,7 @@ fn look(
         }
         Desired::Deleted { .. } => return Err((StatusCode::UNPROCESSABLE_ENTITY, "it is being deleted".to_owned())),
     };
-    let look = world.look_as(&uid, Some(&object), &members);
+    let look = pictures.look_as(&uid, Some(&object), &members);
     let answer = preview(&look.state, rollout, &look.inputs);
     let gates = is_tried.then(|| rehearsals(rollout, &look.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
     Ok((answer, gates.unwrap_or_default()))

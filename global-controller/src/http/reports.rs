@@ -11,6 +11,7 @@ use super::went_back;
 use crate::budgets::Write;
 use crate::fault;
 use crate::keys;
+use crate::pictures::Pictures;
 use crate::records::{put, read};
 use crate::world::World;
 
@@ -45,7 +46,7 @@ pub(super) async fn accept(world: &World, reports: Vec<Report>) -> Result<(), Re
 
 async fn one(world: &World, report: Report) -> Result<(), Refusal> {
     let speaker = report.member.clone();
-    check_stand_in(world, &speaker, report.stands_for.as_ref())?;
+    check_stand_in(&world.pictures, &speaker, report.stands_for.as_ref())?;
     let report = report.from_hub();
     check(&report)?;
     went_back::check_epoch(world, &speaker, report.status.fence.epoch)?;
@@ -62,7 +63,7 @@ async fn one(world: &World, report: Report) -> Result<(), Refusal> {
         }
         let key = keys::report(&report.member, &report.rollout);
         // The mirror is right nearly always; after a conflict the store is asked.
-        let before = if attempt == 0 { known(world, &report) } else { stored(world, &key).await? };
+        let before = if attempt == 0 { known(&world.pictures, &report) } else { stored(world, &key).await? };
         if before.as_ref().is_some_and(|(old, _)| is_obsolete(old, &report)) {
             return Ok(());
         }
@@ -97,10 +98,14 @@ async fn is_ahead(world: &World, speaker: &str, report: &Report) -> Result<bool,
 }
 
 /// Checks that nobody but the hub's own agent speaks of objects on the hub.
-pub(super) fn check_stand_in(world: &World, speaker: &str, stands_for: Option<&StandsFor>) -> Result<(), Refusal> {
+pub(super) fn check_stand_in(
+    pictures: &Pictures,
+    speaker: &str,
+    stands_for: Option<&StandsFor>,
+) -> Result<(), Refusal> {
     let Some(of) = stands_for else { return Ok(()) };
-    if speaker != world.hub_member {
-        let (hub, member) = (&world.hub_member, &of.member);
+    if speaker != pictures.hub_member {
+        let (hub, member) = (&pictures.hub_member, &of.member);
         let why = format!("'{speaker}' is not the hub ('{hub}'), where the object that stands for '{member}' is");
         return Err(Refusal::Forbidden(why));
     }
@@ -145,6 +150,7 @@ pub(super) fn are_bounded(images: &BTreeMap<String, String>) -> bool {
 /// store is asked before a report is dropped.
 async fn assigned_at(world: &World, report: &Report, ask: bool) -> Result<Option<u64>, Refusal> {
     let mirrored = world
+        .pictures
         .mirror()
         .assignment(&report.member, &report.rollout)
         .filter(|assignment| answers(report, &assignment.spec))
@@ -165,8 +171,8 @@ fn answers(report: &Report, assignment: &RolloutAssignmentSpec) -> bool {
     assignment.rollout.uid == report.rollout_uid && assignment.stands_for == report.stands_for
 }
 
-fn known(world: &World, report: &Report) -> Option<(Report, u64)> {
-    let mirror = world.mirror();
+fn known(pictures: &Pictures, report: &Report) -> Option<(Report, u64)> {
+    let mirror = pictures.mirror();
     let stored = mirror.report(&report.member, &report.rollout)?;
     let old = Report { rollout_uid: stored.uid.clone(), status: stored.status.clone(), ..report.clone() };
     Some((old, stored.revision))

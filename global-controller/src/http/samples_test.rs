@@ -40,7 +40,7 @@ async fn a_member_is_asked_over_its_stream_and_answers_for_itself_alone() {
     let mut lines = answer.into_body().into_data_stream();
 
     let waiting = world.inquiries.open("c-1", "m1", (vec!["up".to_owned()], 7), Instant::now()).unwrap();
-    world.wake("m1");
+    world.pictures.streams.wake("m1");
     let Inquiry { id, at_millis, queries, .. } = inquiry(&mut lines).await;
     assert_eq!((at_millis, queries), (7, vec!["up".to_owned()]));
 

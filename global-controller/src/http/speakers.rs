@@ -4,21 +4,20 @@ use std::collections::BTreeSet;
 
 use crds::ConnectionType;
 use mutual_tls::{Peer, Role};
-use tokio::time::Instant;
 
 use super::refusal::Refusal;
-use crate::bus::Change;
+use crate::pictures::Pictures;
 use crate::world::World;
 
 /// Checks that a caller may speak for this member. Names are compared whole: "cluster1" is not "cluster10".
-pub(crate) fn check(world: &World, peer: &Peer, member: &str) -> Result<(), Refusal> {
+pub(crate) fn check(pictures: &Pictures, peer: &Peer, member: &str) -> Result<(), Refusal> {
     let forbidden = |why: String| Err(Refusal::Forbidden(why));
     match peer.role {
         Role::Member if peer.name == member => Ok(()),
         Role::Member => forbidden(format!("the certificate is of member '{}', not of '{member}'", peer.name)),
         Role::Replica => forbidden(format!("'{}' is a replica and no member", peer.name)),
         Role::Host => {
-            let hub = world.hub();
+            let hub = pictures.hub();
             match hub.member(member).map(|known| known.spec.connection.connection_type) {
                 Some(ConnectionType::Kubeconfig) => Ok(()),
                 Some(ConnectionType::Agent) => forbidden(format!(
@@ -35,13 +34,10 @@ pub(crate) fn check(world: &World, peer: &Peer, member: &str) -> Result<(), Refu
 /// Notes that members were heard, if the caller may speak for all of them: whatever it sends shows that they are alive.
 pub(super) fn hear<'a>(world: &World, peer: &Peer, named: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
     let members: BTreeSet<&str> = named.collect();
-    members.iter().try_for_each(|member| check(world, peer, member))?;
+    members.iter().try_for_each(|member| check(&world.pictures, peer, member))?;
     for member in members {
-        let back = world.presence().hear_here(member, Instant::now());
+        world.pictures.hear_here(member);
         world.inquiries.hear_here(member);
-        if back {
-            world.bus.send(Change::Member { name: member.to_owned() });
-        }
     }
     Ok(())
 }
@@ -50,6 +46,7 @@ pub(super) fn hear<'a>(world: &World, peer: &Peer, named: impl Iterator<Item = &
 mod tests {
     #![allow(clippy::unwrap_used)]
     use crds::{Connection, MemberCluster, MemberClusterSpec};
+    use tokio::time::Instant;
 
     use super::*;
     use crate::test_world::open;
@@ -60,18 +57,18 @@ mod tests {
         let world = open(folder.path()).await;
         let connection = Connection { connection_type: ConnectionType::Kubeconfig, ..Connection::default() };
         let spec = MemberClusterSpec { connection, ..MemberClusterSpec::default() };
-        world.hub_mut().put(MemberCluster::new("hosted", spec));
+        world.pictures.change_hub(|hub| hub.put(MemberCluster::new("hosted", spec)));
         let host = Peer::new(Role::Host, "host-1");
-        assert!(matches!(check(&world, &host, "m1"), Err(Refusal::Unavailable(_))), "the hub was not read");
-        world.hub_mut().fill(Vec::new(), &["m1".to_owned()]);
-        assert!(check(&world, &host, "hosted").is_ok());
+        assert!(matches!(check(&world.pictures, &host, "m1"), Err(Refusal::Unavailable(_))), "the hub was not read");
+        world.pictures.change_hub(|hub| hub.fill(Vec::new(), &["m1".to_owned()]));
+        assert!(check(&world.pictures, &host, "hosted").is_ok());
         for (member, why) in [("m1", "has an agent of its own"), ("host-1", "no MemberCluster")] {
-            let refusal = check(&world, &host, member).unwrap_err().to_string();
+            let refusal = check(&world.pictures, &host, member).unwrap_err().to_string();
             assert!(refusal.contains(why), "{refusal}");
         }
         let both = ["hosted", "m1"];
         assert!(hear(&world, &host, both.into_iter()).is_err(), "one that is not its own spoils the rest");
-        assert_eq!(world.presence().age("hosted", Instant::now()), None);
+        assert_eq!(world.pictures.presence().age("hosted", Instant::now()), None);
         world.store.clone().close().await;
     }
 }

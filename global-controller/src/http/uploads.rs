@@ -9,6 +9,7 @@ use super::{reports, went_back};
 use crate::budgets::Write;
 use crate::keys;
 use crate::mirror;
+use crate::pictures::Pictures;
 use crate::records::put;
 use crate::world::World;
 
@@ -33,14 +34,14 @@ pub(super) async fn accept(world: &World, upload: Upload) -> Result<(), Refusal>
     }
     let mut told = Vec::new();
     for assignment in assignments {
-        reports::check_stand_in(world, &member, assignment.spec.stands_for.as_ref())?;
+        reports::check_stand_in(&world.pictures, &member, assignment.spec.stands_for.as_ref())?;
         let assignment = assignment.from_hub();
         check(&assignment)?;
         told.push(assignment);
     }
     went_back::check_epoch(world, &member, seen.epoch)?;
     went_back::notice(world, &member, seen, "the upload").await?;
-    let Some(epoch) = world.mirror().recovery.map(|recovery| recovery.epoch) else { return Ok(()) };
+    let Some(epoch) = world.pictures.mirror().recovery.map(|recovery| recovery.epoch) else { return Ok(()) };
     let Some(unmarked) = unmarked(world, &member, epoch).await? else { return Ok(()) };
     for assignment in told {
         let RolloutAssignment { mut spec, status, .. } = assignment;
@@ -50,7 +51,7 @@ pub(super) async fn accept(world: &World, upload: Upload) -> Result<(), Refusal>
         }
         let (of, name) = (spec.member.clone(), spec.rollout.name.clone());
         let assignment = RolloutAssignment { status, ..mirror::assignment(&name, spec) };
-        check_run(world, &assignment)?;
+        check_run(&world.pictures, &assignment)?;
         Refusal::unless_affordable(world, &member, Write::Report)?;
         let operation = put(keys::uploaded_assignment(&of, &name), &assignment).map_err(unfit)?;
         write(world, unmarked.clone(), operation).await?;
@@ -88,9 +89,9 @@ fn unfit(error: serde_json::Error) -> Refusal {
 }
 
 /// Checks the number of the run: the next one follows the highest that any member tells, and all members share it.
-fn check_run(world: &World, assignment: &RolloutAssignment) -> Result<(), Refusal> {
+fn check_run(pictures: &Pictures, assignment: &RolloutAssignment) -> Result<(), Refusal> {
     let told = &assignment.spec.rollout;
-    let known = world.hub().rollout_by_uid(&told.uid).and_then(|object| Some(object.status.as_ref()?.run));
+    let known = pictures.hub().rollout_by_uid(&told.uid).and_then(|object| Some(object.status.as_ref()?.run));
     let most = known.map_or(MAX_RUNS, |known| known.saturating_add(RUNS_AHEAD));
     if (0..=most).contains(&told.run) {
         return Ok(());
@@ -156,9 +157,9 @@ mod tests {
     async fn a_run_that_can_not_be_is_refused_since_all_members_share_the_next_one() {
         let folder = tempfile::tempdir().unwrap();
         let world = open(folder.path()).await;
-        assert!(check_run(&world, &told("checkout", 7)).is_ok());
+        assert!(check_run(&world.pictures, &told("checkout", 7)).is_ok());
         for run in [i64::MAX, i64::MAX - 1, -1] {
-            assert!(check_run(&world, &told("checkout", run)).is_err(), "{run}");
+            assert!(check_run(&world.pictures, &told("checkout", run)).is_err(), "{run}");
         }
         world.store.clone().close().await;
     }

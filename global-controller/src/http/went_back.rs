@@ -17,7 +17,7 @@ use crate::{clock, keys};
 /// Refuses an epoch that can't be: nobody may use up those that there are, or take a member's fence to where no
 /// assignment follows.
 pub(super) fn check_epoch(world: &World, member: &str, epoch: i64) -> Result<(), Refusal> {
-    let known = world.mirror().epoch.is_some_and(|own| epoch <= own);
+    let known = world.pictures.mirror().epoch.is_some_and(|own| epoch <= own);
     if known || is_credible(epoch, clock::now_millis()) {
         return Ok(());
     }
@@ -40,7 +40,7 @@ pub(super) fn check_epoch(world: &World, member: &str, epoch: i64) -> Result<(),
 pub(super) async fn notice(world: &World, member: &str, fence: Fence, told: &str) -> Result<bool, Refusal> {
     let Some((epoch, unchanged)) = epoch_behind(world, fence).await? else { return Ok(false) };
     // One without MemberCluster has no say; and once is enough, as long as the epoch is the same.
-    if world.hub().member(member).is_none() || world.mirror().is_ahead(member) {
+    if world.pictures.hub().member(member).is_none() || world.pictures.mirror().is_ahead(member) {
         return Ok(true);
     }
     tracing::error!(member, %fence, told, "a member knows of an assignment that the store never gave: it is told nothing new");
@@ -70,7 +70,7 @@ pub(crate) async fn record(world: &World, proof: Proof) -> Result<(), Refusal> {
 /// alarmed. A store without epoch has given no assignments, and gets its epoch first.
 async fn epoch_behind(world: &World, fence: Fence) -> Result<Option<(i64, When)>, Refusal> {
     let mirrored = {
-        let mirror = world.mirror();
+        let mirror = world.pictures.mirror();
         mirror.epoch.map(|epoch| own(epoch, mirror.revision))
     };
     if mirrored.is_some_and(|own| fence <= own) {

@@ -30,7 +30,7 @@ async fn fleet(folder: &Path, members: &[&str]) -> Arc<World> {
             "fence": {"epoch": EPOCH, "generation": 0}, "deadlineSeconds": 600,
         });
         then.push(put(keys::assignment(member, "r"), &spec).unwrap());
-        world.hub_mut().add_member(member);
+        world.pictures.change_hub(|hub| hub.add_member(member));
     }
     tokio::spawn(mirror::follow(Arc::clone(&world), CancellationToken::new()));
     write(&world, then).await;
@@ -55,7 +55,7 @@ async fn report(world: &Arc<World>, member: &str, uid: &str, fence: (i64, i64)) 
 }
 
 fn is_told(world: &World, member: &str) -> bool {
-    let facts = world.member_facts();
+    let facts = world.pictures.member_facts();
     facts[member].uploaded && facts[member].reachable != Reachability::Unreachable
 }
 
@@ -64,7 +64,7 @@ async fn a_report_about_what_was_never_assigned_says_nothing_of_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let world = fleet(folder.path(), &["m1"]).await;
     assert_eq!(report(&world, "m1", "made up", (EPOCH + 7, 1)).await, StatusCode::NO_CONTENT);
-    assert_eq!((world.told_epoch(EPOCH), is_told(&world, "m1")), (None, true));
+    assert_eq!((world.pictures.told_epoch(EPOCH), is_told(&world, "m1")), (None, true));
     world.store.clone().close().await;
 }
 
@@ -78,7 +78,7 @@ async fn semantics_41_an_epoch_that_can_not_be_is_refused_with_the_members_name(
     assert_eq!(post(&world, "m1", "/v1/uploads", &upload).await, StatusCode::UNPROCESSABLE_ENTITY);
     let figures = world.metrics.encode().unwrap();
     assert!(figures.contains("rollout_controller_epochs_refused_total{member=\"m1\"} 2"), "{figures}");
-    assert_eq!((world.told_epoch(EPOCH), is_told(&world, "m1")), (None, true));
+    assert_eq!((world.pictures.told_epoch(EPOCH), is_told(&world, "m1")), (None, true));
     world.store.clone().close().await;
 }
 
@@ -89,12 +89,12 @@ async fn semantics_41_one_members_word_stops_that_member_and_a_second_ones_all()
     for generation in [1_000_000, 1_000_001] {
         assert_eq!(report(&world, "m1", "u", (EPOCH + 9, generation)).await, StatusCode::NO_CONTENT);
     }
-    assert_eq!(world.told_epoch(EPOCH), None, "one that says it twice is one");
+    assert_eq!(world.pictures.told_epoch(EPOCH), None, "one that says it twice is one");
     assert_eq!(["m1", "m2", "m3"].map(|member| is_told(&world, member)), [false, true, true]);
     report(&world, "m2", "u", (EPOCH, 1_000_000)).await;
-    assert_eq!(world.told_epoch(EPOCH), Some(EPOCH), "no epoch that one alone tells of");
+    assert_eq!(world.pictures.told_epoch(EPOCH), Some(EPOCH), "no epoch that one alone tells of");
     write(&world, vec![put(keys::EPOCH.to_owned(), &(EPOCH + 1)).unwrap()]).await;
-    assert_eq!(world.told_epoch(EPOCH + 1), None, "a new epoch answers both");
+    assert_eq!(world.pictures.told_epoch(EPOCH + 1), None, "a new epoch answers both");
     assert!(is_told(&world, "m1"));
     world.store.clone().close().await;
 }
@@ -104,6 +104,6 @@ async fn the_only_member_of_a_hub_needs_no_second_one() {
     let folder = tempfile::tempdir().unwrap();
     let world = fleet(folder.path(), &["m1"]).await;
     report(&world, "m1", "u", (EPOCH, 1_000_000)).await;
-    assert_eq!(world.told_epoch(EPOCH), Some(EPOCH));
+    assert_eq!(world.pictures.told_epoch(EPOCH), Some(EPOCH));
     world.store.clone().close().await;
 }

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cached::Cached;
 use super::item::Item;
-use super::{Heard, HubRollout};
+use super::{Heard, HubCache, HubRollout};
 use crate::bus::Change;
 use crate::fault;
 use crate::incidents::Why;
@@ -54,7 +54,7 @@ struct Hub<'a> {
 impl Hub<'_> {
     async fn follow(&self) {
         let mut pause = PAUSES.0;
-        let mut relist = self.world.relist.subscribe();
+        let mut relist = self.world.pictures.relist.subscribe();
         loop {
             relist.mark_unchanged();
             let failure = match self.list_all().await {
@@ -85,15 +85,15 @@ impl Hub<'_> {
         let lists =
             tokio::try_join!(self.list::<HubRollout>(), self.list::<MemberCluster>(), self.list::<RolloutAction>());
         let (rollouts, members, actions) = lists?;
-        let mut cache = self.world.hub_mut();
         let versions = [rollouts.1, members.1, actions.1];
-        Cached::replace(&mut cache, rollouts.0);
-        Cached::replace(&mut cache, members.0);
-        Cached::replace(&mut cache, actions.0);
-        let heard = Heard { listed: Some(asked_at), at: Some(Instant::now()) };
-        (cache.rollouts_heard, cache.members_heard, cache.actions_heard) = (heard, heard, heard);
-        drop(cache);
-        self.world.bus.send(Change::Everything);
+        self.world.pictures.change_hub(|cache| {
+            Cached::replace(cache, rollouts.0);
+            Cached::replace(cache, members.0);
+            Cached::replace(cache, actions.0);
+            let heard = Heard { listed: Some(asked_at), at: Some(Instant::now()) };
+            (cache.rollouts_heard, cache.members_heard, cache.actions_heard) = (heard, heard, heard);
+            vec![Change::Everything]
+        });
         Ok(versions)
     }
 
@@ -120,20 +120,20 @@ impl Hub<'_> {
     /// look at the cache, and the runtime's other tasks go on.
     fn read<K: Cached>(&self, item: &Item) -> Option<K> {
         let name = item.metadata.name.as_deref().unwrap_or_default();
-        let known = K::known(&self.world.hub(), name);
+        let known = K::known(&self.world.pictures.hub(), name);
         if let Some(same) = known.and_then(|known| known.again(item)) {
             return Some(same);
         }
         let problem = match tokio::task::block_in_place(|| K::read(item)) {
             Ok(object) => {
-                self.world.end_incident::<K::Kind>(name);
+                self.world.pictures.incidents.end::<K::Kind>(name);
                 return Some(object);
             }
             Err(problem) => problem,
         };
         let uid = item.metadata.uid.as_deref().unwrap_or_default();
-        self.world.note_incident::<K::Kind>(name, uid, &Why::Unreadable(&problem.to_string()));
-        K::in_place_of(item, problem, &self.world.hub())
+        self.world.pictures.incidents.note::<K::Kind>(name, uid, &Why::Unreadable(&problem.to_string()));
+        K::in_place_of(item, problem, &self.world.pictures.hub())
     }
 
     /// Watches on and on; answers why that came to an end.
@@ -156,63 +156,60 @@ impl Hub<'_> {
         self.hear::<K>();
         let mut version = from.to_owned();
         while let Some(event) = timeout(QUIET_DEADLINE, stream.next()).await.context("the watch went quiet")? {
-            let (reached, changes) = self.take_up::<K>(event?, version)?;
-            version = reached;
-            if changes.iter().any(|change| matches!(change, Change::Rollout { .. })) {
-                fault::pass(self.world, fault::Stage::Watch);
-            }
-            for change in changes {
-                // The stream of a member that is gone ends.
-                if let Change::Member { name } = &change {
-                    self.world.wake(name);
-                }
-                self.world.bus.send(change);
-            }
+            version = self.take_up::<K>(event?, version)?;
         }
         Ok(version)
     }
 
-    /// Takes up one event; answers the version reached, and who has to look.
-    fn take_up<K: Cached>(&self, event: WatchEvent<Box<RawValue>>, version: String) -> Result<(String, Vec<Change>)> {
-        let (version, changes) = match event {
+    /// Takes up one event; answers the version reached.
+    fn take_up<K: Cached>(&self, event: WatchEvent<Box<RawValue>>, version: String) -> Result<String> {
+        let reached = match event {
             WatchEvent::Added(json) | WatchEvent::Modified(json) => {
                 let item = Item::of(json)?;
                 // Before the cache is locked, which everybody looks at.
-                let object = self.read::<K>(&item);
-                let changes = object.map(|object| K::put(&mut self.world.hub_mut(), object));
-                (item.metadata.resource_version.unwrap_or(version), changes.unwrap_or_default())
+                if let Some(object) = self.read::<K>(&item) {
+                    self.change(|cache| K::put(cache, object));
+                }
+                item.metadata.resource_version.unwrap_or(version)
             }
             WatchEvent::Deleted(json) => {
                 let gone = Item::of(json)?.metadata;
-                self.world.end_incident::<K::Kind>(gone.name.as_deref().unwrap_or_default());
-                let changes = K::remove(&mut self.world.hub_mut(), &gone);
-                (gone.resource_version.unwrap_or(version), changes)
+                self.world.pictures.incidents.end::<K::Kind>(gone.name.as_deref().unwrap_or_default());
+                self.change(|cache| K::remove(cache, &gone));
+                gone.resource_version.unwrap_or(version)
             }
             WatchEvent::Bookmark(bookmark) => {
                 let reached = bookmark.metadata.resource_version;
                 if went_down(&version, &reached) {
                     bail!("the hub went back from version {version} to {reached}");
                 }
-                (reached, Vec::new())
+                reached
             }
             WatchEvent::Error(status) => bail!("the API server ended the watch: {}", status.message),
         };
         // Last: with the event still missing the picture would be taken for a fresh one.
-        K::heard(&mut self.world.hub_mut()).at = Some(Instant::now());
-        Ok((version, changes))
+        self.hear::<K>();
+        Ok(reached)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut HubCache) -> Vec<Change>) {
+        self.world.pictures.change_hub(|cache| {
+            let changes = change(cache);
+            if changes.iter().any(|change| matches!(change, Change::Rollout { .. })) {
+                fault::pass(self.world, fault::Stage::Watch);
+            }
+            changes
+        });
     }
 
     /// A hub that is heard again after having been silent may let rollouts go on.
     fn hear<K: Cached>(&self) {
-        let now = Instant::now();
-        let mut cache = self.world.hub_mut();
-        let stale = !cache.is_fresh(now);
-        K::heard(&mut cache).at = Some(now);
-        let back = stale && cache.is_fresh(now);
-        drop(cache);
-        if back {
-            self.world.bus.send(Change::Everything);
-        }
+        self.change(|cache| {
+            let now = Instant::now();
+            let stale = !cache.is_fresh(now);
+            K::heard(cache).at = Some(now);
+            if stale && cache.is_fresh(now) { vec![Change::Everything] } else { Vec::new() }
+        });
     }
 }
 

@@ -39,7 +39,7 @@ fn api_server(rollouts: &[String]) -> Client {
 }
 
 fn is_valid(world: &World, name: &str) -> Option<bool> {
-    let hub = world.hub();
+    let hub = world.pictures.hub();
     Some(hub.rollout(name)?.desired().rollout().is_some())
 }
 
@@ -50,7 +50,7 @@ async fn an_object_that_can_not_be_read_hides_no_other_one_of_its_list() {
     let hub = Hub { world: &world, client: api_server(&[good("first"), deep("deep"), good("last")]) };
     let versions = hub.list_all().await.unwrap();
     assert_eq!(versions, ["9", "9", "9"]);
-    assert!(world.hub().is_complete(), "a new controller becomes ready");
+    assert!(world.pictures.hub().is_complete(), "a new controller becomes ready");
     let valid = ["first", "deep", "last"].map(|name| is_valid(&world, name));
     assert_eq!(valid, [Some(true), Some(false), Some(true)]);
     world.store.clone().close().await;
@@ -63,13 +63,13 @@ async fn an_event_about_an_object_that_can_not_be_read_does_not_end_the_watch() 
     let hub = Hub { world: &world, client: api_server(&[]) };
     let take_up = |kind: &str, object: String| {
         let event = format!(r#"{{"type": "{kind}", "object": {object}}}"#);
-        hub.take_up::<HubRollout>(serde_json::from_str(&event).unwrap(), "1".to_owned()).unwrap().0
+        hub.take_up::<HubRollout>(serde_json::from_str(&event).unwrap(), "1".to_owned()).unwrap()
     };
     take_up("ADDED", good("r"));
     assert_eq!(is_valid(&world, "r"), Some(true));
     assert_eq!(take_up("MODIFIED", deep("r")), "5", "the version reached");
     assert_eq!(is_valid(&world, "r"), Some(false));
     take_up("DELETED", deep("r"));
-    assert_eq!((is_valid(&world, "r"), world.hub().has_ended("uid-r")), (None, true));
+    assert_eq!((is_valid(&world, "r"), world.pictures.hub().has_ended("uid-r")), (None, true));
     world.store.clone().close().await;
 }

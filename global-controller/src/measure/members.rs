@@ -48,7 +48,7 @@ async fn one(world: &World, member: &str, asks: &[&Ask]) -> Vec<Vec<Answer>> {
 
 async fn inquire(world: &World, member: &str, about: (Vec<String>, i64)) -> Result<Vec<Found>, Silence> {
     // Bound first: a guard in the scrutinee would be held through the arms.
-    let asks = world.mirror().member(member).and_then(|known| known.info.as_ref()?.asks_prometheus);
+    let asks = world.pictures.mirror().member(member).and_then(|known| known.info.as_ref()?.asks_prometheus);
     match asks {
         // An agent that doesn't know the question would drop its stream.
         None => return Err(Silence::Unknown),
@@ -56,7 +56,7 @@ async fn inquire(world: &World, member: &str, about: (Vec<String>, i64)) -> Resu
         Some(true) => {}
     }
     let waiting = world.inquiries.open(&world.unique, member, about, Instant::now())?;
-    world.wake(member);
+    world.pictures.streams.wake(member);
     waiting.answers(WITHIN).await
 }
 

@@ -11,6 +11,7 @@ use rollout_core::{
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
 
 use super::questions::{self, Wanted};
 use super::{Moments, members, promql};
@@ -53,7 +54,7 @@ enum Written {
 
 impl Rounds {
     async fn run(mut self) {
-        let mut changes = self.world.bus.subscribe();
+        let mut changes = self.world.pictures.bus.subscribe();
         loop {
             let next = self.due.iter().filter(|(uid, _)| !self.is_under_way(uid)).map(|(_, at)| *at).min();
             let until = next.map(|at| Instant::now() + millis(at - clock::now_millis()));
@@ -96,7 +97,7 @@ impl Rounds {
     fn changed(&self, dirty: Dirty) -> BTreeSet<String> {
         let mut uids = dirty.rollouts;
         if dirty.everything {
-            uids.extend(self.world.mirror().rollouts().cloned());
+            uids.extend(self.world.pictures.mirror().rollouts().cloned());
         }
         let now = clock::now_millis();
         uids.extend(self.due.iter().filter(|(_, at)| **at <= now).map(|(uid, _)| uid.clone()));
@@ -104,7 +105,8 @@ impl Rounds {
     }
 
     fn start(&mut self, uids: BTreeSet<String>) {
-        let measured = |uid: &String| self.world.mirror().rollout(uid).is_some_and(|stored| stored.state.is_measured());
+        let measured =
+            |uid: &String| self.world.pictures.mirror().rollout(uid).is_some_and(|stored| stored.state.is_measured());
         let (open, closed): (Vec<String>, Vec<String>) = uids.into_iter().partition(measured);
         for uid in closed {
             self.due.remove(&uid);
@@ -113,10 +115,10 @@ impl Rounds {
         if open.is_empty() {
             return;
         }
-        let members = self.world.member_facts();
+        let members = self.world.pictures.member_facts();
         for uid in open {
-            let asked = self.world.contain(&uid, || {
-                let look = self.world.look(&uid, &members);
+            let asked = self.world.pictures.contain(&uid, || {
+                let look = self.world.pictures.look(&uid, &members);
                 measurements_due(&look.state, &look.inputs)
             });
             let Some(asked) = asked else { continue };
@@ -125,7 +127,9 @@ impl Rounds {
                 None => drop(self.due.remove(&uid)),
             }
             if !(asked.asks.is_empty() && asked.obsolete.is_empty()) {
-                let task = self.tasks.spawn(round(Arc::clone(&self.world), self.fence, uid.clone(), asked));
+                let run = self.world.pictures.mirror().runs_started(&uid).unwrap_or(0);
+                let round = round(Arc::clone(&self.world), self.fence, uid.clone(), asked);
+                let task = self.tasks.spawn(round.instrument(telemetry::line(&uid, run)));
                 self.under_way.insert(task.id(), uid);
             }
         }
@@ -146,7 +150,7 @@ async fn round(world: Arc<World>, fence: Fence, uid: String, asked: Asked) -> Wr
 
 /// The samples, and the operations that keep what was measured for those who look later.
 async fn measure(world: &World, uid: &str, asks: Vec<Ask>) -> (Vec<(SampleKey, Sample)>, Vec<Op>) {
-    let before = world.mirror().samples(uid);
+    let before = world.pictures.mirror().samples(uid);
     let (mut measured, mut asked) = (Vec::new(), Vec::new());
     for ask in asks {
         match too_far_back(&ask) {
@@ -239,12 +243,12 @@ fn operations(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]
 /// ever remove the samples.
 async fn write(world: &World, fence: Fence, uid: &str, operations: Vec<Op>) -> Written {
     for some in operations.chunks(WRITTEN_AT_ONCE) {
-        let Some(revision) = world.mirror().rollout(uid).map(|stored| stored.header_revision) else {
+        let Some(revision) = world.pictures.mirror().rollout(uid).map(|stored| stored.header_revision) else {
             return Written::Yes;
         };
         let unchanged = When::At { key: keys::header(uid), revision };
         match world.store.txn(Some(fence), vec![unchanged], some.to_vec()).await {
-            Ok(TxnOutcome::Committed { revision }) => world.await_mirror(revision).await,
+            Ok(TxnOutcome::Committed { revision }) => world.pictures.await_mirror(revision).await,
             Ok(TxnOutcome::Fenced) => return Written::Fenced,
             Ok(TxnOutcome::Conflict { .. }) => return Written::No,
             Err(error) => {

@@ -8,7 +8,6 @@ use futures::StreamExt as _;
 use tokio_util::sync::CancellationToken;
 
 use super::Mirror;
-use crate::bus::Change;
 use crate::keys;
 use crate::world::World;
 
@@ -35,8 +34,7 @@ async fn follow(world: &World) {
                 continue;
             }
         };
-        world.replace_mirror(std::mem::take(&mut loaded.mirror));
-        world.bus.send(Change::Everything);
+        world.pictures.replace_mirror(std::mem::take(&mut loaded.mirror));
         if !watch(world, &loaded).await {
             return;
         }
@@ -92,9 +90,9 @@ async fn watch(world: &World, loaded: &Loaded) -> bool {
         match event {
             WatchEvent::Changes { revision, changes } => {
                 let fresh: Vec<_> = changes.into_iter().filter(|one| !loaded.covers(&one.key, revision)).collect();
-                world.apply_to_mirror(&fresh, revision);
+                world.pictures.apply_to_mirror(&fresh, revision);
             }
-            WatchEvent::Progress { revision } => world.apply_to_mirror(&[], revision),
+            WatchEvent::Progress { revision } => world.pictures.apply_to_mirror(&[], revision),
             WatchEvent::Resync { .. } => return true,
         }
     }

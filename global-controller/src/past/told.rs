@@ -118,7 +118,7 @@ fn cursor(text: &str) -> Option<(u64, String)> {
 /// One run with what was decided and measured in it; none if nobody knows of it.
 pub(crate) async fn story(world: &World, uid: &str, number: i64) -> Result<Option<RunStory>, ReadError> {
     let present = {
-        let mirror = world.mirror();
+        let mirror = world.pictures.mirror();
         let state = mirror.rollout(uid).map(|stored| &stored.state);
         state.and_then(|state| {
             let run = state.history.runs.iter().find(|run| run.number == number)?;

@@ -49,7 +49,7 @@ pub(crate) async fn run(world: Arc<World>, client: reqwest::Client, stop: Cancel
 }
 
 async fn exchange(world: &World, client: &reqwest::Client, leader: &str) -> reqwest::Result<()> {
-    let fresh = world.presence().take_fresh(Instant::now());
+    let fresh = world.pictures.presence().take_fresh(Instant::now());
     for batch in fresh.chunks(MAX_HEARTBEATS) {
         send(world, client, leader, batch).await?;
     }
@@ -70,13 +70,8 @@ async fn send(
     let now = Instant::now();
     for (member, inquiries) in inquiries {
         world.inquiries.put(&member, inquiries, now);
-        world.wake(&member);
+        world.pictures.streams.wake(&member);
     }
-    let mut presence = world.presence();
-    for (member, age) in age_millis {
-        if let Some(at) = now.checked_sub(Duration::from_millis(age)) {
-            presence.hear(&member, at, now);
-        }
-    }
+    world.pictures.hear_elsewhere(age_millis);
     Ok(())
 }

@@ -4,118 +4,157 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use federated_store::{Fence, Op};
+use federated_store::{Fence, MAX_OPERATIONS, Op, Store};
 use rollout_core::Reachability;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::SILENT_AFTER;
-use crate::bus::{Change, Subscription};
+use crate::bus::Change;
+use crate::pictures::Pictures;
 use crate::records::{ReachRecord, put};
 use crate::world::World;
 use crate::{clock, keys};
 
 /// The time between two looks at the clock: silence is noticed this much late at most.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Members of one transaction: it bears 100 operations.
-const BATCH: usize = 100 / KEYS;
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The pause after a write that failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Keys that say something of a member as such.
 const KEYS: usize = 4;
 
 /// Judges while this replica leads.
 pub(crate) async fn run(world: Arc<World>, fence: Fence, stop: CancellationToken) {
-    world.presence().begin_term(Instant::now());
-    world.bus.send(Change::Everything);
     tokio::select! {
         () = stop.cancelled() => {}
-        () = watch(&world, fence) => {}
+        () = notice_silence(&world.pictures) => {}
+        () = write_down(&world.pictures, &world.store, fence) => {}
     }
-    world.presence().end_term();
 }
 
-async fn watch(world: &World, fence: Fence) {
-    let mut changes = world.bus.subscribe();
-    let mut unwritten = BTreeSet::new();
-    let mut in_grace = true;
+/// Sends the notices that only the clock brings about. It never waits for the store: decisions rely on them.
+async fn notice_silence(pictures: &Pictures) {
+    let mut grace_until = pictures.presence().grace_until();
     loop {
-        unwritten.extend(look(world, &mut changes, &mut in_grace).await);
-        let batch: Vec<String> = unwritten.iter().take(BATCH).cloned().collect();
-        if batch.is_empty() || write(world, fence, &batch).await {
-            unwritten.retain(|member| !batch.contains(member));
+        tokio::time::sleep(LOOK_EVERY).await;
+        let now = Instant::now();
+        for member in pictures.note_silence(now) {
+            tracing::warn!(member, "the member's agent is silent");
+        }
+        if grace_until.take_if(|until| *until <= now).is_some() {
+            // Whoever was never heard in this term turns from unknown to silent.
+            pictures.bus.send(Change::Everything);
         }
     }
 }
 
-/// Waits for the next look and answers the members whose record may be out of date.
-async fn look(world: &World, changes: &mut Subscription, in_grace: &mut bool) -> BTreeSet<String> {
-    let dirty = changes.next(Duration::ZERO, Some(Instant::now() + LOOK_EVERY)).await;
-    let now = Instant::now();
-    let expired = world.presence().take_expired(now);
-    for name in &expired {
-        tracing::warn!(member = name, "the member's agent is silent");
-        world.bus.send(Change::Member { name: name.clone() });
-    }
-    let over = *in_grace && world.presence().grace_until().is_some_and(|until| until <= now);
-    if over {
-        *in_grace = false;
-        // Whoever was never heard in this term turns from unknown to silent.
-        world.bus.send(Change::Everything);
-    }
-    let mut names = dirty.members;
-    names.extend(expired);
-    if dirty.everything || over {
-        names.extend(world.hub().members().map(|(name, _)| name.clone()));
-        names.extend(world.mirror().members().cloned());
-    }
-    names
-}
-
-/// Writes down what differs from what is written. True when nothing is left to do for these members.
-async fn write(world: &World, fence: Fence, names: &[String]) -> bool {
-    if !world.hub().is_complete() {
-        return false;
-    }
-    let operations: Vec<Op> = names.iter().flat_map(|name| operations(world, name)).take(KEYS * BATCH).collect();
-    if operations.is_empty() {
-        return true;
-    }
-    match world.store.txn(Some(fence), Vec::new(), operations).await {
-        Ok(_) => true,
-        Err(error) => {
+/// Writes down what differs from what is written.
+async fn write_down(pictures: &Pictures, store: &Store, fence: Fence) {
+    let mut changes = pictures.bus.subscribe();
+    let mut unwritten = BTreeSet::new();
+    loop {
+        let dirty = if unwritten.is_empty() { changes.next(Duration::ZERO, None).await } else { changes.take_dirty() };
+        // The first list of the hub brings a notice of everything.
+        if !pictures.hub().is_complete() {
+            continue;
+        }
+        unwritten.extend(dirty.members);
+        if dirty.everything {
+            unwritten.extend(pictures.hub().members().map(|(name, _)| name.clone()));
+            unwritten.extend(pictures.mirror().members().cloned());
+        }
+        let (names, operations) = take_batch(pictures, &mut unwritten);
+        if !operations.is_empty()
+            && let Err(error) = store.txn(Some(fence), Vec::new(), operations).await
+        {
             tracing::warn!(%error, "failed to write down who is heard; trying again");
-            tokio::time::sleep(LOOK_EVERY).await;
-            false
+            unwritten.extend(names);
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }
 
-fn operations(world: &World, name: &str) -> Vec<Op> {
-    if world.hub().member(name).is_none() {
+/// Takes members out until their operations fill one transaction. Those whose record is right take no room in it.
+fn take_batch(pictures: &Pictures, unwritten: &mut BTreeSet<String>) -> (Vec<String>, Vec<Op>) {
+    let (mut names, mut batch) = (Vec::new(), Vec::new());
+    while batch.len() + KEYS <= MAX_OPERATIONS
+        && let Some(name) = unwritten.pop_first()
+    {
+        batch.extend(operations(pictures, &name));
+        names.push(name);
+    }
+    (names, batch)
+}
+
+fn operations(pictures: &Pictures, name: &str) -> Vec<Op> {
+    if pictures.hub().member(name).is_none() {
         // Still heard: kept until it falls silent, for its MemberCluster may come (again), and agents introduce
         // themselves once. Its silence brings us back here.
-        if world.presence().age(name, Instant::now()).is_some_and(|age| age < SILENT_AFTER) {
+        if pictures.presence().age(name, Instant::now()).is_some_and(|age| age < SILENT_AFTER) {
             // Who deletes its MemberCluster says that it is not to be believed.
-            let ahead = world.mirror().is_ahead(name).then(|| Op::Delete { key: keys::ahead(name) });
+            let ahead = pictures.mirror().is_ahead(name).then(|| Op::Delete { key: keys::ahead(name) });
             return ahead.into_iter().collect();
         }
-        let known = world.mirror().member(name).is_some();
-        world.presence().forget(name);
+        let known = pictures.mirror().member(name).is_some();
+        pictures.presence().forget(name);
         let keys: [String; KEYS] =
             [keys::info(name), keys::reach(name), keys::upload_complete(name), keys::ahead(name)];
         let gone = keys.map(|key| Op::Delete { key });
         return if known { gone.into() } else { Vec::new() };
     }
-    let reachable = match world.reachability(name) {
+    let reachable = match pictures.reachability(name) {
         Reachability::Unknown => return Vec::new(),
         Reachability::Reachable => true,
         Reachability::Unreachable => false,
     };
-    let written = world.mirror().member(name).and_then(|member| member.reach.as_ref().map(|reach| reach.reachable));
+    let written = pictures.mirror().member(name).and_then(|member| member.reach.as_ref().map(|reach| reach.reachable));
     if written == Some(reachable) {
         return Vec::new();
     }
     let now = clock::now_millis();
-    let age = world.presence().age(name, Instant::now());
+    let age = pictures.presence().age(name, Instant::now());
     let last_heard = age.map_or(0, |age| now.saturating_sub_unsigned(clock::millis(age)));
     put(keys::reach(name), &ReachRecord { reachable, since: now, last_heard }).into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_world::{commit, names, pictures};
+
+    /// Writes as the judge does; answers the number of operations in each transaction.
+    fn write_all(pictures: &Pictures, members: &[String]) -> Vec<usize> {
+        let (mut unwritten, mut sizes) = (members.iter().cloned().collect::<BTreeSet<_>>(), Vec::new());
+        while !unwritten.is_empty() {
+            let (_, operations) = take_batch(pictures, &mut unwritten);
+            sizes.push(operations.len());
+            commit(pictures, operations);
+        }
+        sizes
+    }
+
+    #[test]
+    fn the_last_member_of_a_large_fleet_does_not_wait_behind_those_whose_record_is_right() {
+        let members = names(201);
+        let pictures = pictures(&members);
+        pictures.begin_term();
+        members[..200].iter().for_each(|member| pictures.hear_here(member));
+        assert_eq!(write_all(&pictures, &members), [97, 97, 6]);
+        pictures.hear_here(&members[200]);
+        assert_eq!(write_all(&pictures, &members), [1]);
+    }
+
+    #[test]
+    fn the_records_of_a_deleted_member_stay_while_its_agent_is_heard() {
+        let members = names(1);
+        let (pictures, member) = (pictures(&members), members[0].as_str());
+        pictures.begin_term();
+        pictures.hear_here(member);
+        write_all(&pictures, &members);
+        pictures.change_hub(|hub| hub.remove_member(member));
+        assert_eq!(write_all(&pictures, &members), [0]);
+        pictures.presence().forget(member);
+        assert_eq!(write_all(&pictures, &members), [KEYS]);
+        assert_eq!(pictures.mirror().member(member), None);
+    }
 }

@@ -15,7 +15,7 @@ use super::write::{done, write_status};
 use super::{AT_ONCE, DEADLINE};
 use crate::clock;
 use crate::hub::actions::{created_at, is_settled};
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// Actions with an outcome that are kept of each rollout: the newest.
 const KEPT: usize = 200;
@@ -25,22 +25,22 @@ const KEPT_MILLIS: Millis = 30 * 86_400_000;
 const DELETED_AT_ONCE: usize = 50;
 
 /// Brings one object up to date; false when it was.
-pub(super) async fn publish(world: &World, client: &Client, name: &str) -> Result<bool> {
-    let Some(action) = world.hub().actions().get(name).filter(|action| !is_settled(action)).cloned() else {
+pub(super) async fn publish(pictures: &Pictures, client: &Client, name: &str) -> Result<bool> {
+    let Some(action) = pictures.hub().actions().get(name).filter(|action| !is_settled(action)).cloned() else {
         return Ok(false);
     };
-    let status = match committed(world, &action) {
+    let status = match committed(pictures, &action) {
         Some(status) => Some(status),
-        None if is_known(world, &action) => waiting(&action),
-        None => stranger(world, client, &action).await?,
+        None if is_known(pictures, &action) => waiting(&action),
+        None => stranger(pictures, client, &action).await?,
     };
     let Some(status) = status.filter(|status| action.status.as_ref() != Some(status)) else { return Ok(false) };
     write_status(client, &*action, &status).await
 }
 
 /// The status of an action that the store knows of.
-fn committed(world: &World, action: &RolloutAction) -> Option<RolloutActionStatus> {
-    let mirror = world.mirror();
+fn committed(pictures: &Pictures, action: &RolloutAction) -> Option<RolloutActionStatus> {
+    let mirror = pictures.mirror();
     let handled = mirror.rollout(&action.spec.rollout.uid)?.state.header.handled.get(action.uid()?.as_str())?;
     Some(RolloutActionStatus {
         outcome: handled.outcome,
@@ -50,10 +50,10 @@ fn committed(world: &World, action: &RolloutAction) -> Option<RolloutActionStatu
 }
 
 /// True if the driver is to decide about the action.
-fn is_known(world: &World, action: &RolloutAction) -> bool {
+fn is_known(pictures: &Pictures, action: &RolloutAction) -> bool {
     let uid = &action.spec.rollout.uid;
-    let on_hub = world.hub().rollout_by_uid(uid).is_some();
-    on_hub || world.mirror().rollout(uid).is_some()
+    let on_hub = pictures.hub().rollout_by_uid(uid).is_some();
+    on_hub || pictures.mirror().rollout(uid).is_some()
 }
 
 /// The status of an approval, which may wait for long; none for other actions, which are taken up at once.
@@ -65,12 +65,12 @@ fn waiting(action: &RolloutAction) -> Option<RolloutActionStatus> {
 
 /// The status of an action about a rollout that nobody knows. The watches of rollouts and actions are not in step, so
 /// the hub is asked first.
-async fn stranger(world: &World, client: &Client, action: &RolloutAction) -> Result<Option<RolloutActionStatus>> {
+async fn stranger(pictures: &Pictures, client: &Client, action: &RolloutAction) -> Result<Option<RolloutActionStatus>> {
     let (name, meant) = (&action.spec.rollout.name, &action.spec.rollout.uid);
     let api: Api<ClusterScopeRollout> = Api::all(client.clone());
     // Not all of it: that may be what can't be read.
     let found = api.get_metadata_opt(name).await?.and_then(|rollout| rollout.uid());
-    if found.as_ref() == Some(meant) || !world.hub().is_fresh(tokio::time::Instant::now()) {
+    if found.as_ref() == Some(meant) || !pictures.hub().is_fresh(tokio::time::Instant::now()) {
         return Ok(None);
     }
     let message = match found {
@@ -84,9 +84,9 @@ async fn stranger(world: &World, client: &Client, action: &RolloutAction) -> Res
 }
 
 /// Deletes actions that nobody will ask for any more.
-pub(super) async fn retire(world: &World, client: &Client) {
+pub(super) async fn retire(pictures: &Pictures, client: &Client) {
     let spent: Vec<(String, Option<String>)> = {
-        let hub = world.hub();
+        let hub = pictures.hub();
         let now = clock::now_millis();
         let all = hub.actions().rollouts().flat_map(|rollout| spent(hub.actions().of(rollout).map(AsRef::as_ref), now));
         all.take(DELETED_AT_ONCE).collect()

@@ -5,7 +5,6 @@
 //! Each is an object of its own. The recorder of `kube` merges events of one reason into a series and keeps the first
 //! message only, and here the message of each step is the story.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use crds::RecordedEvent;
@@ -18,7 +17,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::notices::Notice;
-use crate::world::World;
 
 /// Events of cluster-scoped objects lie in this namespace.
 const NAMESPACE: &str = "default";
@@ -34,12 +32,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 const MAX_NOTE_BYTES: usize = 1024;
 
 /// Publishes what is queued until told to stop.
-pub(crate) async fn run(
-    world: Arc<World>,
-    client: Client,
-    mut notices: mpsc::Receiver<Notice>,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(replica: String, client: Client, mut notices: mpsc::Receiver<Notice>, stop: CancellationToken) {
     let events: Api<Event> = Api::namespaced(client, NAMESPACE);
     loop {
         let notice = tokio::select! {
@@ -48,7 +41,7 @@ pub(crate) async fn run(
             notice = notices.recv() => notice,
         };
         let Some(notice) = notice else { return };
-        let event = object(&world.id, notice);
+        let event = object(&replica, notice);
         // A hub that is away must not keep this replica from handing leadership over in time.
         tokio::select! {
             () = stop.cancelled() => return,

@@ -10,15 +10,15 @@ use serde_json::json;
 use super::rollouts;
 use super::write::{patch_metadata, write_status};
 use crate::mirror::StoredMember;
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// The conditions that the controller sets.
 const REGISTERED: &str = "Registered";
 const REACHABLE: &str = "Reachable";
 
 /// Brings one object up to date; false when it was.
-pub(super) async fn publish(world: &World, client: &Client, name: &str) -> Result<bool> {
-    let Some(object) = world.hub().member(name).cloned() else { return Ok(false) };
+pub(super) async fn publish(pictures: &Pictures, client: &Client, name: &str) -> Result<bool> {
+    let Some(object) = pictures.hub().member(name).cloned() else { return Ok(false) };
     if object.metadata.deletion_timestamp.is_some() {
         return Ok(false);
     }
@@ -28,7 +28,7 @@ pub(super) async fn publish(world: &World, client: &Client, name: &str) -> Resul
         return patch_metadata::<MemberCluster>(client, name, metadata).await;
     }
     let (stored, ahead) = {
-        let mirror = world.mirror();
+        let mirror = pictures.mirror();
         (mirror.member(name).cloned().unwrap_or_default(), mirror.is_ahead(name))
     };
     let mut before = object.status.clone().unwrap_or_default();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::mirror::follow;
-use crate::test_world::{NotingHub, open};
+use crate::test_world::{NotingHub, names, open};
 
 fn rollout(metadata: &Value, status: &Value) -> ClusterScopeRollout {
     let mut object = json!({
@@ -31,7 +31,7 @@ async fn world(folder: &std::path::Path, rollout: ClusterScopeRollout) -> (Arc<W
     let (world, stop) = (open(folder).await, CancellationToken::new());
     tokio::spawn(follow(Arc::clone(&world), stop.clone()));
     world.catch_up().await;
-    world.hub_mut().fill(vec![rollout], &["m1".to_owned()]);
+    world.pictures.change_hub(|hub| hub.fill(vec![rollout], &["m1".to_owned()]));
     (world, stop)
 }
 
@@ -69,7 +69,7 @@ async fn a_status_is_written_once_and_again_only_when_it_changes() {
     let (path, body) = asked.remove(0);
     assert!(path.ends_with("/clusterscoperollouts/checkout/status"), "{path}");
     assert_eq!(body["metadata"], json!({"name": "checkout", "uid": "u"}), "not for another object of the name");
-    world.hub_mut().fill(vec![rollout(&ours, &body["status"])], &[]);
+    world.pictures.change_hub(|hub| hub.fill(vec![rollout(&ours, &body["status"])], &[]));
     assert_eq!(published(&world, StatusCode::OK, &[checkout()]).await, (vec![], vec![]));
     stop.cancel();
     world.store.clone().close().await;
@@ -113,9 +113,9 @@ async fn a_member_is_labelled_with_its_name_and_then_gets_its_status() {
     let member = [Object::Member("m1".to_owned())];
     let (asked, _) = published(&world, StatusCode::OK, &member).await;
     assert_eq!(asked[0].1["metadata"]["labels"], json!({MEMBER_LABEL: "m1"}));
-    let mut labelled = (**world.hub().member("m1").unwrap()).clone();
+    let mut labelled = (**world.pictures.hub().member("m1").unwrap()).clone();
     labelled.metadata.labels = Some([(MEMBER_LABEL.to_owned(), "m1".to_owned())].into());
-    world.hub_mut().put(labelled);
+    world.pictures.change_hub(|hub| hub.put(labelled));
     let (asked, _) = published(&world, StatusCode::OK, &member).await;
     let conditions = asked[0].1["status"]["conditions"].as_array().unwrap().clone();
     let reasons: Vec<&Value> = conditions.iter().map(|condition| &condition["reason"]).collect();
@@ -135,13 +135,35 @@ async fn semantics_44_an_action_about_a_rollout_that_is_not_there_is_refused_wit
         "spec": {"rollout": {"name": "basket", "uid": "gone"}, "run": 1, "step": 1, "revision": "7a", "action": "Abort", "who": "alice"},
     }))
     .unwrap();
-    world.hub_mut().put(action);
+    world.pictures.change_hub(|hub| hub.put(action));
     // The hub has no such rollout either: it answers 404 to the question, and to the status.
     let (asked, _) = published(&world, StatusCode::NOT_FOUND, &[Object::Action("a1".to_owned())]).await;
     assert_eq!(asked[0].0, "GET /apis/rollout.example.com/v1alpha1/clusterscoperollouts/basket");
     let status = &asked[1].1["status"];
     assert_eq!(status["outcome"], "Refused");
     assert!(status["message"].as_str().unwrap().contains("kubectl get csro"), "{status}");
+    stop.cancel();
+    world.store.clone().close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollout_does_not_wait_behind_a_thousand_members() {
+    let folder = tempfile::tempdir().unwrap();
+    let (world, stop) = world(folder.path(), rollout(&json!({}), &json!({}))).await;
+    world.pictures.change_hub(|hub| hub.fill(Vec::new(), &names(1_000)));
+    let mut hub = NotingHub::new(StatusCode::OK);
+    hub.hangs_at = Some("/memberclusters/");
+    tokio::spawn(run(Arc::clone(&world), hub.client(), stop.clone()));
+    let until_asked = async |part: &str| {
+        let patience = Instant::now() + Duration::from_mins(1);
+        while !hub.take().iter().any(|(line, _)| line.contains(part)) {
+            assert!(Instant::now() < patience, "no request for {part}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    until_asked("/memberclusters/").await;
+    world.pictures.change_hub(|hub| hub.fill(vec![rollout(&json!({"finalizers": [FINALIZER]}), &json!({}))], &[]));
+    until_asked("/checkout/status").await;
     stop.cancel();
     world.store.clone().close().await;
 }

@@ -12,13 +12,15 @@ use crate::clock;
 use crate::fault;
 use crate::hub::HubRollout;
 use crate::loss::Loss;
+use crate::pictures::Pictures;
 use crate::world::World;
 
 /// Brings one object up to date; false when it was.
 pub(super) async fn publish(world: &World, client: &Client, uid: &str, facts: &Map<MemberFacts>) -> Result<bool> {
-    let Some(object) = world.hub().rollout_by_uid(uid).cloned() else { return Ok(false) };
+    let Some(object) = world.pictures.hub().rollout_by_uid(uid).cloned() else { return Ok(false) };
     if object.metadata.deletion_timestamp.is_some() {
-        let released = world.mirror().rollout(uid).is_some_and(|stored| stored.state.header.finalizer_released);
+        let released =
+            world.pictures.mirror().rollout(uid).is_some_and(|stored| stored.state.header.finalizer_released);
         if released && object.has_finalizer() {
             return set_finalizer(client, &object, false).await;
         }
@@ -26,12 +28,12 @@ pub(super) async fn publish(world: &World, client: &Client, uid: &str, facts: &M
         return set_finalizer(client, &object, true).await;
     }
     let before = object.status.clone().unwrap_or_default();
-    if is_unknown(world, uid, &before, facts) {
+    if is_unknown(&world.pictures, uid, &before, facts) {
         // By what the hub knows the run is adopted: it is not overwritten.
         let after = ClusterScopeRolloutStatus { waiting_on: Some(learning()), ..before.clone() };
         return if after == before { Ok(false) } else { write_status(client, &**object, &after).await };
     }
-    let summary = world.summary(uid, facts);
+    let summary = world.pictures.summary(uid, facts);
     let mut after = summary.status;
     after.conditions = conditions(&before.conditions, &summary.conditions, after.observed_generation);
     let tell = || world.metrics.rollouts.tell(&object.name_any(), &before, &after, clock::now_millis());
@@ -46,10 +48,10 @@ pub(super) async fn publish(world: &World, client: &Client, uid: &str, facts: &M
 }
 
 /// True if the hub tells more of a rollout than the store knows yet.
-fn is_unknown(world: &World, uid: &str, told: &ClusterScopeRolloutStatus, facts: &Map<MemberFacts>) -> bool {
-    let lost = Loss::of(told, world.mirror().rollout(uid).map(|stored| &stored.state.header)).is_some();
+fn is_unknown(pictures: &Pictures, uid: &str, told: &ClusterScopeRolloutStatus, facts: &Map<MemberFacts>) -> bool {
+    let lost = Loss::of(told, pictures.mirror().rollout(uid).map(|stored| &stored.state.header)).is_some();
     let recovering = || {
-        let look = world.look(uid, facts);
+        let look = pictures.look(uid, facts);
         is_recovering(&look.state, &look.inputs)
     };
     lost || (told.run > 0 && recovering())

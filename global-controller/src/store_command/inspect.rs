@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use clap::ArgGroup;
 use federated_store::KeyValue;
 use federated_store::backup::{self, Backup};
@@ -11,14 +11,14 @@ use federated_store::inspect::{self, Contents, Inspection, Span};
 use serde::Serialize;
 
 use super::output::{self, Output};
-use super::{Connection, read_config};
+use super::{Connection, connect, is_outside_of_pod};
 
 /// Keys read at once.
 const PAGE: usize = 10_000;
 
 /// Arguments of `store inspect`.
 #[derive(Debug, clap::Args)]
-#[command(group(ArgGroup::new("source").required(true).args(["folder", "config"])))]
+#[command(group(ArgGroup::new("source").required(is_outside_of_pod()).args(["folder", "config"])))]
 #[command(group(ArgGroup::new("what").args(["keys", "get"])))]
 pub struct Arguments {
     /// Folder of a replica that doesn't run. Nothing in it is changed.
@@ -44,10 +44,9 @@ pub struct Arguments {
 
 pub(super) async fn run(arguments: Arguments) -> Result<()> {
     let Arguments { folder, config, id, keys, get, output } = arguments;
-    let source = match (folder, config) {
-        (Some(folder), _) => Source::Folder(folder),
-        (None, Some(config)) => Source::Running(Connection::new(&read_config(&config, id.as_deref())?).await?),
-        (None, None) => bail!("either --folder or --config is needed"),
+    let source = match folder {
+        Some(folder) => Source::Folder(folder),
+        None => Source::Running(connect(config, id).await?),
     };
     match (keys, get) {
         (None, None) => show(&source, output).await,

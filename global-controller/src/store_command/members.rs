@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use federated_store::{Member, Role, admin};
 
 use super::output::Output;
-use super::{Connection, read_config};
+use super::{CONFIG, Connection, ID, read_config};
 
 /// The subcommands for the members of the store.
 #[derive(Debug, Subcommand)]
@@ -51,10 +51,10 @@ pub enum MembersCommand {
 pub struct Common {
     /// Configuration of a controller that is a member of the store: a YAML file. Its certificate is used, which that of
     /// a replica that is to be added can't replace, and its replicas are asked.
-    #[arg(long)]
+    #[arg(long, env = CONFIG)]
     config: PathBuf,
     /// The replica that the configuration is of, when the file doesn't say.
-    #[arg(long = "as", value_name = "REPLICA")]
+    #[arg(long = "as", value_name = "REPLICA", env = ID)]
     own: Option<String>,
     /// The format in which the members are printed.
     #[arg(long, short, value_enum, default_value_t)]

@@ -19,6 +19,12 @@ use mutual_tls::Role;
 use crate::certificates::Own;
 use crate::config::Config;
 
+/// The variables by which a pod of the chart names its configuration and itself, so that `kubectl exec` needn't.
+const CONFIG: &str = "CONTROLLER_CONFIG";
+const ID: &str = "CONTROLLER_ID";
+/// The name of a file that stands for standard input or output.
+const STREAM: &str = "-";
+
 /// The subcommands for the store.
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
@@ -47,10 +53,10 @@ pub async fn run(command: StoreCommand) -> Result<()> {
 #[derive(Debug, clap::Args)]
 struct Configured {
     /// Configuration of the controller: a YAML file.
-    #[arg(long)]
+    #[arg(long, env = CONFIG)]
     config: PathBuf,
     /// Id of this replica, one of store.replicas; wins over the file's.
-    #[arg(long)]
+    #[arg(long, env = ID)]
     id: Option<String>,
 }
 
@@ -62,6 +68,19 @@ impl Configured {
 
 fn read_config(path: &std::path::Path, id: Option<&str>) -> Result<Config> {
     Config::read(path, id, None).with_context(|| format!("unfit configuration '{}'", path.display()))
+}
+
+/// Connects by the configuration that the command line names, else by that of the pod. For commands that take a folder
+/// instead: clap would count a variable as a conflict with that.
+async fn connect(config: Option<PathBuf>, id: Option<String>) -> Result<Connection> {
+    let config = config.or_else(|| std::env::var_os(CONFIG).map(PathBuf::from));
+    let config = config.context("either --config or a folder is needed")?;
+    Connection::new(&read_config(&config, id.or_else(|| std::env::var(ID).ok()).as_deref())?).await
+}
+
+/// True if the command line must say which store is meant.
+fn is_outside_of_pod() -> bool {
+    std::env::var_os(CONFIG).is_none()
 }
 
 /// A connection to the replicas of a running store.

@@ -20,11 +20,15 @@ pub(super) enum Output {
 impl Output {
     /// Prints a value, as `text` or as JSON.
     pub(super) fn print<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> String) -> Result<()> {
-        let text = match self {
-            Self::Text => text(value),
-            Self::Json => serde_json::to_string_pretty(value).context("failed to write JSON")?,
-        };
-        write(format!("{}\n", text.trim_end()).as_bytes())
+        write(format!("{}\n", self.render(value, text)?.trim_end()).as_bytes())
+    }
+
+    /// A value as `text` or as JSON.
+    pub(super) fn render<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> String) -> Result<String> {
+        match self {
+            Self::Text => Ok(text(value)),
+            Self::Json => serde_json::to_string_pretty(value).context("failed to write JSON"),
+        }
     }
 }
 

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
-use federated_store::backup::{Backup, Summary};
+use federated_store::backup::{self, Backup, Summary};
 use federated_store::restore::{self, Request};
 use serde::Serialize;
+use tempfile::NamedTempFile;
 
 use super::output::{self, Output};
-use super::{Configured, now_seconds};
+use super::{Configured, STREAM, now_seconds};
 use crate::keys;
 
 /// Arguments of `store restore`.
@@ -16,9 +17,13 @@ use crate::keys;
 pub struct Arguments {
     #[command(flatten)]
     configured: Configured,
-    /// The backup.
+    /// The backup; "-" reads it from standard input.
     #[arg(long)]
     from: PathBuf,
+    /// Replaces this replica's folder at its next start, and keeps the present one beside it as FOLDER.previous. The
+    /// replica may run meanwhile, as a pod must for kubectl exec.
+    #[arg(long)]
+    at_next_start: bool,
     /// Name of the store in the backup, if the store was given another name since.
     #[arg(long)]
     renamed_from: Option<String>,
@@ -39,11 +44,13 @@ struct Restored {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<()> {
-    let Arguments { configured, from, renamed_from, known_epoch, output } = arguments;
+    let Arguments { configured, from, at_next_start, renamed_from, known_epoch, output } = arguments;
     let config = configured.read()?;
     if config.store.etcd.is_some() {
         bail!("the store is an etcd: restore it with etcdctl");
     }
+    let received = (from.as_os_str() == STREAM).then(receive).transpose()?;
+    let from = received.as_ref().map_or(from.as_path(), NamedTempFile::path);
     let backup = Backup::read(from).context("the backup can't be used; nothing was changed")?;
     let known = (*known_epoch).max(backup.summary().epoch).max(controllers_epoch(&backup)?);
     let epoch = restore::next_epoch(now_seconds(), known);
@@ -56,16 +63,26 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         data_dir: config.data_dir.clone(),
         epoch,
     };
-    restore::prepare(&backup, &request)?;
+    let prepare = if *at_next_start { restore::prepare_next } else { restore::prepare };
+    prepare(&backup, &request)?;
+    let start = if *at_next_start { "restart" } else { "start" };
     let restored = Restored { replica: config.id, folder: config.data_dir, epoch, backup: backup.summary().clone() };
     output.print(&restored, |Restored { replica, folder, epoch, backup }| {
         format!(
             "{}\nrestored  replica {replica} in {}, epoch {epoch} or the highest of all replicas'\n\
-             next      restore the other replicas from the same file, then start all of them",
+             next      restore the other replicas from the same file, then {start} all of them",
             output::summary(backup),
             folder.display()
         )
     })
+}
+
+/// Standard input, as a file.
+fn receive() -> Result<NamedTempFile> {
+    let file = NamedTempFile::new().context("failed to create a temporary file")?;
+    let received = backup::receive(std::io::stdin(), file.path());
+    received.context("standard input has no whole backup (kubectl exec needs -i); nothing was changed")?;
+    Ok(file)
 }
 
 /// The epoch that the controller had put on assignments.

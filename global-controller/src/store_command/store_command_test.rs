@@ -62,7 +62,7 @@ fn config(folder: &Path, data_dir: &str) -> PathBuf {
 async fn open(config: &Path) -> Store {
     let config = read_config(config, None).unwrap();
     let config = federated_store::Config {
-        join: false,
+        bootstrap: federated_store::Bootstrap::Form,
         cluster: config.store.cluster,
         id: config.id,
         data_dir: config.data_dir,

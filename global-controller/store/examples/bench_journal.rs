@@ -110,7 +110,7 @@ async fn open(folder: &Path) -> Store {
         id: "bench".to_owned(),
         data_dir: folder.to_owned(),
         replicas: vec![replica],
-        join: false,
+        bootstrap: federated_store::Bootstrap::Form,
         client: None,
         tick: Config::TICK,
         journal: JournalLimits::default(),

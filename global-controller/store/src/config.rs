@@ -24,6 +24,19 @@ pub struct ReplicaConfig {
     pub url: String,
 }
 
+/// The way of a replica with a new folder into a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bootstrap {
+    /// The replica forms a new store with the configured ones.
+    Form,
+    /// The replica waits until an administrator adds it to a store that exists.
+    Join,
+    /// The replica forms a store if all configured ones are empty, and else waits for [`crate::Embedded::resize`], which
+    /// gives it a number. For replicas whose names are fixed: one that was removed sets its folder aside when it is
+    /// closed, so that it can come back.
+    FormOrJoin,
+}
+
 /// The configuration of one replica of the store.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -36,9 +49,8 @@ pub struct Config {
     /// All replicas, this one included: one, three or five that form a new store. Later the store's own membership
     /// holds, and this is where its members are looked for.
     pub replicas: Vec<ReplicaConfig>,
-    /// With this a new folder waits to be added to a store that exists, instead of forming one. Without effect once the
-    /// folder belongs to a store, and on one that was restored from a backup: that begins a new store.
-    pub join: bool,
+    /// The way of a new folder into a store. One that was restored from a backup always begins a new store.
+    pub bootstrap: Bootstrap,
     /// Presents this replica's certificate; only a store of one replica needs none.
     pub client: Option<reqwest::Client>,
     /// Length of a tick. An election starts after 10 to 20 ticks without a leader, heartbeats go every second one.
@@ -169,6 +181,11 @@ impl CheckedConfig {
         Err(OpenError::Config { problem })
     }
 
+    /// True if a replica may come back under the name of one that was removed.
+    pub(crate) fn has_fixed_names(&self) -> bool {
+        self.config.bootstrap == Bootstrap::FormOrJoin
+    }
+
     /// Ids of all replicas.
     pub(crate) fn ids(&self) -> Vec<String> {
         self.config.replicas.iter().map(|replica| replica.id.clone()).collect()
@@ -219,7 +236,7 @@ mod tests {
             id: "controller-1".to_owned(),
             data_dir: PathBuf::new(),
             replicas: (1..=count).map(replica).collect(),
-            join: true,
+            bootstrap: Bootstrap::Join,
             client: None,
             tick: Config::TICK,
             journal: JournalLimits::default(),

@@ -197,6 +197,12 @@ impl Embedded {
         let starting = self.shared.end_start(false).await;
         self.shared.join().await;
         self.shared.closed.cancel();
+        if self.is_removed()
+            && self.shared.config.has_fixed_names()
+            && let Err(error) = crate::disk::swap::set_aside(self.shared.layout.root())
+        {
+            tracing::error!(%error, "failed to set the folder of this removed replica aside: empty it by hand");
+        }
         drop(starting);
     }
 
@@ -216,7 +222,7 @@ impl Embedded {
 
     /// Urls of the other members.
     pub fn others(&self) -> Vec<String> {
-        let own = self.shared.config.own.number;
+        let own = self.shared.number();
         let roster = self.shared.roster.borrow();
         roster.members.iter().filter(|peer| peer.number != own).map(|peer| peer.url.clone()).collect()
     }
@@ -390,5 +396,10 @@ impl Shared {
     /// The identity as it is now.
     pub(crate) fn identity(&self) -> Identity {
         self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// This replica's Raft id: the configured one, unless the leader gave it another when it joined.
+    pub(crate) fn number(&self) -> u64 {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner).number
     }
 }

@@ -26,6 +26,7 @@ mod members;
 mod node_thread;
 mod peers;
 mod received;
+mod resize;
 pub mod restore;
 mod roster;
 mod store;
@@ -35,7 +36,7 @@ mod unique;
 mod watch;
 mod writer;
 
-pub use config::{Config, OpenError, ReplicaConfig, Tuning};
+pub use config::{Bootstrap, Config, OpenError, ReplicaConfig, Tuning};
 pub use disk::identity::Error as IdentityError;
 pub use disk::recover::Error as RecoverError;
 pub use disk::snapshot::Error as SnapshotError;

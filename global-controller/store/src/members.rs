@@ -120,12 +120,16 @@ impl Shared {
             Wish::List => return self.list(deadline).await,
             Wish::AddLearner { number, id, url } => self.check_newcomer(*number, id, url).await?,
             Wish::Promote { id } => MembershipChange::Promote { number: self.number_of(id)? },
-            Wish::Remove { id } => {
-                let number = self.number_of(id)?;
-                self.check_journal_without(number).await?;
-                MembershipChange::Remove { number }
-            }
+            Wish::Remove { id } => MembershipChange::Remove { number: self.number_of(id)? },
         };
+        self.make(change, deadline).await
+    }
+
+    /// Makes a change if this replica leads, after the one that is under way.
+    pub(crate) async fn make(&self, change: MembershipChange, deadline: Instant) -> Result<WishAnswer, WriteError> {
+        if let MembershipChange::Remove { number } = change {
+            self.check_journal_without(number).await?;
+        }
         loop {
             match self.change_here(change.clone(), deadline).await? {
                 MembershipOutcome::Applied(_) => return self.list_unconfirmed(deadline).await,
@@ -154,7 +158,7 @@ impl Shared {
                 "'{who}' doesn't say which part of the journal it holds ({why}): try again in a minute"
             ))
         };
-        let (own, members) = (self.config.own.number, self.roster.borrow().members.clone());
+        let (own, members) = (self.number(), self.roster.borrow().members.clone());
         let (mut leaving, mut others) = (None, Vec::new());
         for peer in members.iter().filter(|peer| peer.number == number || peer.role == Role::Voter) {
             let held = if peer.number != own {
@@ -212,6 +216,10 @@ impl Shared {
         let newcomer = ReplicaConfig { id: id.to_owned(), number, url: url.to_owned() };
         if !url.starts_with("https://") {
             return Err(not_applied(format!("the url '{url}' is not https")));
+        }
+        // Replicas that lag would tell it that it was removed.
+        if self.applied_roster().is_retired(id) {
+            return Err(not_applied(format!("a replica '{id}' was removed; its name is never used again")));
         }
         let asked = hello::ask(self, &newcomer).await;
         let hello = asked.map_err(|error| not_applied(format!("'{id}' at '{url}': {}", hello::describe(&error))))?;

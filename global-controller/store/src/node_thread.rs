@@ -125,7 +125,7 @@ impl NodeThread {
 
     /// True when this replica is the only voter, so that nobody else can lead.
     fn alone(&self) -> bool {
-        self.node.membership().voters.keys().eq([&self.shared.config.own.number])
+        self.node.membership().voters.keys().eq([&self.shared.number()])
     }
 
     /// Connections and the name of the leader follow the membership, whoever it was heard from.

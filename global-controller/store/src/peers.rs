@@ -18,7 +18,7 @@ impl Shared {
     pub(crate) fn learn(&self, roster: Roster) {
         let roster = roster.with_configured_urls(&self.config);
         let changed = self.roster.send_if_modified(|known| known.learn(roster));
-        if changed && self.roster.borrow().retired.contains_key(&self.config.own.number) {
+        if changed && self.roster.borrow().retired.contains_key(&self.number()) {
             self.note_removal("the membership");
         }
     }
@@ -26,11 +26,16 @@ impl Shared {
     /// This replica no longer belongs to the store: it says so once, and takes no part in elections any more.
     pub(crate) fn note_removal(&self, told_by: &str) {
         if !self.removed.swap(true, Ordering::Relaxed) {
-            tracing::error!(
-                replica = self.config.own.id,
+            let next = if self.config.has_fixed_names() {
+                "its next start is with an empty folder"
+            } else {
+                "to bring the machine back, give it a new id and number and an empty folder, configure it to join, and add it"
+            };
+            let replica = &self.config.own.id;
+            tracing::warn!(
+                replica,
                 told_by,
-                "this replica was removed from the store and takes no part in it any more; to bring the machine back, \
-                 give it a new id and number and an empty folder, configure it to join, and add it"
+                "this replica was removed from the store and takes no part in it any more; {next}"
             );
             self.leadership.send_replace(Leadership::default());
             // Connections end, also where the membership known here still names this replica.
@@ -50,7 +55,7 @@ impl Shared {
 
     /// All other replicas that are members or configured.
     pub(crate) fn peers_to_ask(&self) -> Vec<ReplicaConfig> {
-        let own = self.config.own.number;
+        let own = self.number();
         let members = self.roster.borrow().members.clone();
         let members = members.into_iter().filter(|peer| peer.number != own);
         let members = members.map(|Peer { number, id, url, .. }| ReplicaConfig { id, number, url });

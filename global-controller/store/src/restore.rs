@@ -15,7 +15,7 @@ use store_node::{KeyValue, SnapshotMeta, Table};
 
 use crate::backup::{self, Backup};
 use crate::disk::identity::{self, BackupMark, Identity};
-use crate::disk::{Layout, files, recover, snapshot};
+use crate::disk::{Layout, files, recover, snapshot, swap};
 
 /// The folder in the root of a freshly made file system.
 const ALWAYS_THERE: &str = "lost+found";
@@ -96,6 +96,21 @@ pub fn prepare(backup: &Backup, request: &Request) -> Result<(), Error> {
     fs::File::open(&temporary).and_then(|file| file.sync_all()).map_err(failed)?;
     files::publish(&temporary, &layout.restored()).map_err(failed)?;
     check(&layout, &identity)
+}
+
+/// Prepares a folder beside that of a replica, which may run meanwhile. The replica takes it at its next start, and sets
+/// its present folder aside.
+pub fn prepare_next(backup: &Backup, request: &Request) -> Result<(), Error> {
+    let next = swap::next(&request.data_dir);
+    let unfinished = next.with_added_extension("tmp");
+    let failed = |source| Error::Io { path: next.clone(), source };
+    swap::remove(&unfinished).map_err(failed)?;
+    if next.exists() {
+        // By a rename, so that no start finds half of it.
+        files::publish(&next, &unfinished).and_then(|()| swap::remove(&unfinished)).map_err(failed)?;
+    }
+    prepare(backup, &Request { data_dir: unfinished.clone(), ..request.clone() })?;
+    files::publish(&unfinished, &next).map_err(failed)
 }
 
 fn check_empty(folder: &Path) -> Result<(), Error> {

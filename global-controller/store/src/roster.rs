@@ -67,8 +67,15 @@ impl Roster {
             .is_some_and(|peer| peer.id == identity.id && peer.incarnation == identity.incarnation)
     }
 
+    /// True if a replica of this name was removed, and no other has the name now.
     pub(crate) fn is_retired(&self, id: &str) -> bool {
-        self.retired.values().any(|retired| retired == id)
+        self.by_id(id).is_none() && self.retired.values().any(|retired| retired == id)
+    }
+
+    /// A number that no replica of this store ever had.
+    pub(crate) fn unused_number(&self) -> u64 {
+        let used = self.members.iter().map(|peer| peer.number).chain(self.retired.keys().copied());
+        used.max().unwrap_or(0).saturating_add(1)
     }
 
     /// The configured url of a member wins over the one that it was added with: a replica that moved must be reachable
@@ -105,7 +112,7 @@ pub(crate) fn formed_membership(config: &CheckedConfig, identity: &Identity) -> 
 pub(crate) fn compare(config: &CheckedConfig, membership: &Membership) {
     let members: BTreeMap<_, _> = membership.members().map(|(number, info)| (number, &info.name)).collect();
     let configured: BTreeMap<_, _> = config.config.replicas.iter().map(|r| (r.number, &r.id)).collect();
-    if members != configured {
+    if members != configured && !config.has_fixed_names() {
         tracing::warn!(
             ?members,
             ?configured,
@@ -159,7 +166,7 @@ mod tests {
                 id,
                 data_dir,
                 replicas,
-                join: false,
+                bootstrap: crate::Bootstrap::Form,
                 client: None,
                 tick,
                 journal: JournalLimits::default(),

@@ -136,6 +136,9 @@ async fn a_wiped_replica_stays_out_until_it_is_removed_and_added_under_a_new_id(
     cluster.abort(wiped).await;
     let again = refusal(cluster.store(leader).embedded().unwrap().remove(&cluster.replicas[wiped].id).await);
     assert!(again.contains("was removed"), "{again}");
+    let old = &cluster.replicas[wiped];
+    let renumbered = refusal(cluster.store(leader).embedded().unwrap().add_learner(9, &old.id, &old.url).await);
+    assert!(renumbered.contains("its name is never used again"), "{renumbered}");
 
     let fresh = cluster.start_joining().await;
     add(&cluster, other, fresh).await;

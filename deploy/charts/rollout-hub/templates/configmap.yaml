@@ -30,6 +30,7 @@ data:
     {{- end }}
     store:
       cluster: {{ .Values.store.cluster | quote }}
+      statefulSet: {{ $name }}
       replicas:
       {{- range $index := until (int .Values.replicaCount) }}
       - id: {{ $name }}-{{ $index }}

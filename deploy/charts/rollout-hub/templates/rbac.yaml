@@ -73,6 +73,11 @@ rules:
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [create]
+# The replicas of the store follow the number of pods.
+- apiGroups: [apps]
+  resources: [statefulsets/scale]
+  resourceNames: [{{ include "hub.name" . }}]
+  verbs: [get]
 {{- if not .Values.tls.secretSuffix }}
 # The authorities of replicas and members, with their keys.
 - apiGroups: [""]

@@ -1,11 +1,5 @@
 {{- $name := include "hub.name" . }}
 {{- $replicas := int .Values.replicaCount }}
-{{- with lookup "apps/v1" "StatefulSet" .Values.namespace $name }}
-{{- $running := int .spec.replicas }}
-{{- if and (gt $running 0) (ne $running $replicas) }}
-{{- fail (printf "replicaCount is %d and the store was installed with %d replicas: their number is fixed at installation" $replicas $running) }}
-{{- end }}
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -42,7 +36,8 @@ spec:
       serviceAccountName: {{ .Values.serviceAccount.name }}
       automountServiceAccountToken: true
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      # A pod that is scaled away waits until the others have removed it from the store.
+      terminationGracePeriodSeconds: 60
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -93,10 +88,17 @@ spec:
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args:
         - serve
-        - --config=/etc/global-controller/config/config.yaml
+        - --config=$(CONTROLLER_CONFIG)
         - --id=$(CONTROLLER_ID)
         - --address=$(POD_IP)
         env:
+        - name: CONTROLLER_CONFIG
+          value: /etc/global-controller/config/config.yaml
+        {{- if not .Values.store.etcd.endpoints }}
+        # For backups on their way through kubectl exec: nothing else can be written.
+        - name: TMPDIR
+          value: /var/lib/global-controller
+        {{- end }}
         - name: CONTROLLER_ID
           valueFrom:
             fieldRef:

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crds::{AUTHORITIES_KEY, Enrol, HUB_KEY, Issued, TOKEN_KEY};
+use e2e::assets::{Assets, Program};
 use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{TestFolder, start_cluster, wait_for};
 use e2e::kubectl::Kubectl;
@@ -15,15 +16,27 @@ use e2e::room::{self, Room};
 use mutual_tls::{Credentials, Identity, Trusted, new_key, request};
 use serde_json::Value;
 
+use super::pages::Shell;
 use super::{PATIENCE, rollout};
 
 pub const SYSTEM: &str = "rollout-system";
 /// Names of two members.
 pub const MEMBERS: [&str; 2] = ["prod-us-east", "prod-us-west"];
 
+/// The tag of a release that differs from the present one by its name alone.
+pub const NEXT_TAG: &str = "next";
+
+/// Lets nodes run the controller of the next release, too.
+pub fn next_release(images: &mut Images) {
+    let (name, archive) = images.iter().find(|(name, _)| name.contains("global-controller")).unwrap();
+    images.extend([(name.replace(env!("CARGO_PKG_VERSION"), NEXT_TAG), archive.clone())]);
+}
+
 /// A hub and members, each with a node that runs pods.
 pub struct Installed {
-    _nodes: Vec<Node>,
+    /// The nodes of the members, and last that of the hub.
+    nodes: Vec<Node>,
+    images: Images,
     pub hub: ControlPlane,
     pub members: Vec<ControlPlane>,
     pub plugin: Kubectl,
@@ -53,7 +66,36 @@ impl Installed {
         }
         let programs = OwnPrograms::ensure(folder.path(), &Progress::stderr()).await.unwrap();
         let plugin = hub.kubectl().plugin(&programs.plugin);
-        Self { _nodes: nodes, hub, members, plugin, folder, _room: room }
+        Self { nodes, images, hub, members, plugin, folder, _room: room }
+    }
+
+    /// Loses the hub with all that is on it, and starts an empty one at another address.
+    pub async fn replace_hub(&mut self) {
+        self.nodes.pop();
+        self.hub = start_cluster(self.dir(), "new-hub", Role::Bare).await.unwrap();
+        self.nodes.push(Node::start(&self.hub, "real", self.images.clone(), self.dir()).await.unwrap());
+        self.plugin = self.hub.kubectl().plugin(&self.programs().await.plugin);
+    }
+
+    /// The shell of a person who has kubectl, the plugin, Helm and the folder `deploy`, and a context for each cluster. The
+    /// hub's is the current one.
+    pub async fn shell(&self) -> Shell {
+        let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
+        let plugin = self.programs().await.plugin;
+        let programs = [&plugin, assets.path(Program::Kubectl), assets.path(Program::Helm)];
+        let kubeconfigs = [&self.hub].into_iter().chain(&self.members).map(ControlPlane::kubeconfig);
+        if !self.dir().join("deploy").exists() {
+            std::os::unix::fs::symlink(e2e::repository().join("deploy"), self.dir().join("deploy")).unwrap();
+        }
+        Shell::new(self.dir(), &programs.map(|program| program.parent().unwrap()))
+            .with("KUBECONFIG", std::env::join_paths(kubeconfigs).unwrap())
+            .with("HOME", self.dir())
+            .with("REGISTRY", "registry.example.com")
+            .with("CHART", "deploy/charts/rollout-hub")
+    }
+
+    async fn programs(&self) -> OwnPrograms {
+        OwnPrograms::ensure(self.dir(), &Progress::stderr()).await.unwrap()
     }
 
     /// Folder of this test.
@@ -96,6 +138,16 @@ impl Installed {
         })
         .await
         .unwrap();
+    }
+
+    /// The generation of the Deployment on each member: how often it was changed.
+    pub async fn generations(&self) -> Vec<i64> {
+        let mut generations = Vec::new();
+        for member in &self.members {
+            let ask = ["-n", "shop", "get", "deployment", "checkout", "-o=jsonpath={.metadata.generation}"];
+            generations.push(member.kubectl().ok(&ask).await.unwrap().parse().unwrap());
+        }
+        generations
     }
 
     /// Has the hub make a token for a member of this name, which has no cluster: it is played by the test.

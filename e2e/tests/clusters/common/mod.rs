@@ -7,6 +7,7 @@ pub mod browser;
 pub mod canary;
 pub mod gitops;
 pub mod installed;
+pub mod pages;
 pub mod receiver;
 mod sound;
 pub mod story;

@@ -12,7 +12,7 @@ use futures::stream;
 use reqwest::{Body, Client, StatusCode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
+use tokio::runtime::{self, Runtime};
 
 use super::{EAGER, MEMBER, OTHER};
 use crate::common::{PATIENCE, V1, V2, apply, rollout, until_phase};
@@ -28,6 +28,8 @@ pub async fn harms_nobody_else(playground: &Playground) {
     mutual_tls::raise_open_files();
     let asked = std::env::var("FLOOD_SECONDS").ok();
     let seconds = asked.as_ref().map_or(10, |seconds| seconds.parse().unwrap());
+    // Beside other tests the machine may keep a replica from running for longer than an election takes.
+    let bears_elections = asked.is_none();
     // The one that is flooded leads, so that the most depends on it.
     let leader = playground.leader().await.unwrap();
     let id = leader.id.clone().unwrap();
@@ -38,15 +40,19 @@ pub async fn harms_nobody_else(playground: &Playground) {
     let (started, mut most, mut longest, mut runs) = (Instant::now(), before, Duration::ZERO, 0);
     while started.elapsed() < Duration::from_secs(seconds) || runs < 2 {
         for (replica, _) in playground.controllers() {
-            let asked = Instant::now();
+            let probed_at = Instant::now();
             wait_for(&format!("{replica} to answer its probe"), PATIENCE, || async {
                 let ready = playground.ask_operations(&replica, "/readyz").await?;
-                assert_eq!(ready.status(), StatusCode::OK, "{replica}: {}", ready.text().await?);
+                let (status, text) = (ready.status(), ready.text().await?);
+                if bears_elections && text == "the store has no leader" {
+                    return Ok(Err(text));
+                }
+                assert_eq!(status, StatusCode::OK, "{replica}: {text}");
                 Ok(Ok(()))
             })
             .await
             .unwrap();
-            longest = longest.max(asked.elapsed());
+            longest = longest.max(probed_at.elapsed());
         }
         // Each run changes the member there and back, through the leader.
         let image = if runs % 2 == 0 { V1 } else { V2 };
@@ -56,8 +62,7 @@ pub async fn harms_nobody_else(playground: &Playground) {
         assert!(is_reachable(playground).await, "{MEMBER} was lost");
         (most, runs) = (most.max(memory()), runs + 1);
     }
-    // Beside other tests the machine may keep a replica from running for longer than an election takes.
-    if asked.is_some() {
+    if !bears_elections {
         assert_eq!(playground.leader().await.unwrap(), leader, "the replicas have lost each other");
     }
     let metrics = playground.metrics(&id).await.unwrap();
@@ -88,7 +93,16 @@ pub async fn harms_nobody_else(playground: &Playground) {
 
 type Counts = Arc<[std::sync::atomic::AtomicU64; 2]>;
 
-fn start(playground: &Playground, controller: &str) -> (JoinSet<()>, Counts) {
+/// The attackers, on a thread of their own: on the test's, its questions would wait behind thousands of them.
+struct Flood(Option<Runtime>);
+
+impl Drop for Flood {
+    fn drop(&mut self) {
+        self.0.take().unwrap().shutdown_background();
+    }
+}
+
+fn start(playground: &Playground, controller: &str) -> (Flood, Counts) {
     let hub = playground.agents_url(controller).unwrap().to_owned();
     let of_agents = hub.trim_start_matches("https://").to_owned();
     let url = playground.controllers().into_iter().find(|(id, _)| id == controller).unwrap().1;
@@ -96,7 +110,7 @@ fn start(playground: &Playground, controller: &str) -> (JoinSet<()>, Counts) {
     let authority = playground.authority();
     let client = |member| authority.client(&authority.issue(MEMBER_ORGANIZATION, member).unwrap()).unwrap();
 
-    let mut flood = JoinSet::new();
+    let flood = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     for number in 0..IDLE {
         let address = if number % 2 == 0 { of_agents.clone() } else { of_people.clone() };
         flood.spawn(sit(address));
@@ -115,7 +129,7 @@ fn start(playground: &Playground, controller: &str) -> (JoinSet<()>, Counts) {
     for _ in 0..REGISTERING {
         flood.spawn(register(client(EAGER), format!("{hub}/v1/register"), Arc::clone(&counts)));
     }
-    (flood, counts)
+    (Flood(Some(flood)), counts)
 }
 
 /// Holds a connection open and says nothing, again and again.

@@ -52,7 +52,8 @@ fn on_hub(members: usize) -> World {
     let mut world = fleet(members, &workload);
     let facts = world.members["m01"].clone();
     world.hub.member = Some(HubMember { name: "hub".to_owned(), facts });
-    for member in world.members.values_mut() {
+    for name in world.members.clone().keys() {
+        let member = world.members.get_mut(name).unwrap();
         (member.reachable, member.uploaded, member.api_level) = (Reachability::Unreachable, false, 1);
     }
     world

@@ -84,7 +84,7 @@ fn semantics_34_a_large_deletion_takes_several_decisions_and_releases_after_the_
 fn semantics_36_members_that_are_deleted_in_large_numbers_are_forgotten_in_several_decisions() {
     let mut world = fleet(70);
     world.rest();
-    world.members.clear();
+    world.members = rollout_core::Map::new();
     let mut forgotten = BTreeSet::new();
     for _ in 0..3 {
         forgotten.extend(world.assigned());

@@ -63,7 +63,8 @@ fn semantics_30_a_member_that_was_not_healthy_before_need_not_be_after() {
         let record = world.state.members.get_mut(name).unwrap();
         record.previous.as_mut().unwrap().healthy = false;
     }
-    for assignment in world.assignments.values_mut() {
+    for name in world.assignments.clone().keys() {
+        let assignment = world.assignments.get_mut(name).unwrap();
         assignment.spec.previous.as_mut().into_iter().for_each(|previous| previous.healthy = false);
     }
     world.decide();

@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, Fence, GateMode, RolloutAssignment, RolloutAssignmentStatus};
 use rollout_core::{
-    ActionFacts, Answer, Claims, Command, Decision, Desired, GateSettings, HeardAlerts, Inputs, MemberFacts, Millis,
-    Problem, Reachability, Rollout, RolloutState, SampleKey, Samples, Summary, WaitingOn, decide, summarize,
+    ActionFacts, Answer, Claims, Command, Decision, Desired, GateSettings, HeardAlerts, Inputs, Map, MemberFacts,
+    Millis, Problem, Reachability, Rollout, RolloutState, SampleKey, Samples, Summary, WaitingOn, decide, summarize,
     waiting_on,
 };
 
@@ -43,7 +43,7 @@ const MAX_DECISIONS_TO_REST: usize = 200;
 pub struct World {
     pub spec: Spec,
     pub deleted: bool,
-    pub members: BTreeMap<String, MemberFacts>,
+    pub members: Map<MemberFacts>,
     pub agents: BTreeMap<String, Agent>,
     pub gates: GateSettings,
     /// The samples of what was measured.
@@ -58,8 +58,8 @@ pub struct World {
     pub judging_since: Millis,
     pub now: Millis,
     pub state: RolloutState,
-    pub assignments: BTreeMap<String, RolloutAssignment>,
-    pub reports: BTreeMap<String, RolloutAssignmentStatus>,
+    pub assignments: Map<RolloutAssignment>,
+    pub reports: Map<RolloutAssignmentStatus>,
     /// The actions of people, as far as the hub has no outcome of them; by creation.
     pub actions: Vec<ActionFacts>,
     pub actions_created: usize,
@@ -90,7 +90,7 @@ impl World {
         let validated = spec.validate().map(Arc::new);
         let mut world = Self {
             deleted: false,
-            members: BTreeMap::new(),
+            members: Map::new(),
             agents: BTreeMap::new(),
             gates: measures::unconfigured(GateMode::TimerOnly),
             samples: Samples::new(),
@@ -101,8 +101,8 @@ impl World {
             judging_since: 0,
             now: START,
             state: RolloutState::new("checkout", "11e8-b0a7"),
-            assignments: BTreeMap::new(),
-            reports: BTreeMap::new(),
+            assignments: Map::new(),
+            reports: Map::new(),
             actions: Vec::new(),
             actions_created: 0,
             approves: false,
@@ -205,9 +205,9 @@ impl World {
         Inputs {
             now: self.now,
             desired: self.desired(),
-            members: self.members.clone().into_iter().collect(),
-            assignments: self.assignments.clone().into_iter().collect(),
-            reports: self.reports.clone().into_iter().collect(),
+            members: self.members.clone(),
+            assignments: self.assignments.clone(),
+            reports: self.reports.clone(),
             claims: self.claims.clone(),
             actions: self.actions.clone(),
             samples: self.samples.clone(),

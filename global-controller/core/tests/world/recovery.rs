@@ -1,9 +1,7 @@
 //! A store that is lost or goes back, and what hub and members still know.
 
-use std::collections::BTreeMap;
-
 use crds::ActionKind;
-use rollout_core::{Recovery, RolloutState};
+use rollout_core::{Map, Recovery, RolloutState};
 
 use super::World;
 
@@ -11,8 +9,8 @@ use super::World;
 #[derive(Clone)]
 pub struct Backup {
     state: RolloutState,
-    assignments: BTreeMap<String, crds::RolloutAssignment>,
-    reports: BTreeMap<String, crds::RolloutAssignmentStatus>,
+    assignments: Map<crds::RolloutAssignment>,
+    reports: Map<crds::RolloutAssignmentStatus>,
     claims: rollout_core::Claims,
 }
 
@@ -41,7 +39,7 @@ impl World {
         let mut claims = self.claims.clone();
         super::claims::retain(&mut claims.held, |claim| claim.uid != uid);
         let state = RolloutState::new(&self.state.header.name, &uid);
-        self.restore(Backup { state, assignments: BTreeMap::new(), reports: BTreeMap::new(), claims });
+        self.restore(Backup { state, assignments: Map::new(), reports: Map::new(), claims });
     }
 
     /// The store is as it was, and the members are asked what they have.
@@ -51,7 +49,8 @@ impl World {
         self.epoch += 1;
         self.replays = super::replay::Replays::default();
         self.uploads.clear();
-        for facts in self.members.values_mut() {
+        for name in self.members.clone().keys() {
+            let facts = self.members.get_mut(name).unwrap();
             facts.uploaded = false;
         }
         self.begin_term();

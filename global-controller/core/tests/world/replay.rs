@@ -44,8 +44,8 @@ impl World {
         }
         let recorded = self.record();
         let again = self.replays.decider.decide(&self.state, &self.inputs(), news(&recorded));
-        let other = differences(&json(decision), &json(&again));
-        assert!(again == *decision, "decided on {:?} alone, it came out different: {other:#?}", news(&recorded));
+        let other = || differences(&json(decision), &json(&again));
+        assert!(again == *decision, "decided on {:?} alone, it came out different: {:#?}", news(&recorded), other());
         let text = serde_json::to_string(&recorded).expect("a record is JSON");
         let recorded = serde_json::from_str(&text).expect("a record can be read");
         match self.replays.replayer.next(&recorded) {

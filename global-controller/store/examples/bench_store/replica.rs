@@ -42,7 +42,7 @@ impl Spec {
         let replicas = (1_u64..).zip(&self.replicas);
         let replicas = replicas.map(|(number, (id, url))| ReplicaConfig { id: id.clone(), number, url: url.clone() });
         Ok(Config {
-            join: false,
+            bootstrap: federated_store::Bootstrap::Form,
             cluster: "bench".to_owned(),
             id: self.id.clone(),
             data_dir: self.data_dir(),

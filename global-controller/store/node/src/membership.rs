@@ -1,4 +1,4 @@
-//! The members of the store: who votes, who only follows, and whose number and name are spent, as it lies in snapshots.
+//! The members of the store: who votes, who only follows, and whose number is spent, as it lies in snapshots.
 
 pub(crate) mod change;
 pub(crate) mod leader;
@@ -48,7 +48,7 @@ pub struct Membership {
     pub voters: BTreeMap<u64, ReplicaInfo>,
     /// Replicas that only follow.
     pub learners: BTreeMap<u64, ReplicaInfo>,
-    /// Names of the replicas that were removed. Neither name nor number is ever used again.
+    /// Names of the replicas that were removed. Their numbers are never used again.
     pub retired: BTreeMap<u64, String>,
 }
 
@@ -121,9 +121,6 @@ impl Membership {
         }
         if self.retired.contains_key(&number) {
             return Err(Refusal::Retired { number });
-        }
-        if self.retired.values().any(|retired| retired == name) {
-            return Err(Refusal::RetiredName { name: name.clone() });
         }
         for (other_number, other) in self.members() {
             if other_number == number || other.name == *name || other.incarnation == *incarnation {

@@ -240,8 +240,6 @@ fn ids_of_removed_replicas_are_never_used_again_also_after_a_restart_from_a_snap
     }
     cluster.crash(3);
     assert_eq!(refused(&mut cluster, add(3)), Refusal::Retired { number: 3 });
-    let renumbered = MembershipChange::AddLearner { number: 9, info: info(3) };
-    assert_eq!(refused(&mut cluster, renumbered), Refusal::RetiredName { name: "controller-3".to_owned() });
 }
 
 #[test]

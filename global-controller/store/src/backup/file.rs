@@ -1,7 +1,7 @@
 //! Backup files: written durably without replacing anything, and read back in full.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Read};
+use std::io::{self, BufReader, BufWriter, Read, Write as _};
 use std::path::{Path, PathBuf};
 
 use store_node::{KeyValue, Position, Table, Versioned};
@@ -65,6 +65,26 @@ impl Backup {
 
     pub(crate) fn table(&self) -> &Table {
         &self.table
+    }
+}
+
+/// Copies a backup from a stream into a file, up to the mark of its end, and fails at the first block that is damaged.
+pub fn receive(input: impl Read, to: &Path) -> Result<(), Error> {
+    let file = File::create(to).map_err(|source| Error::Io { path: to.to_owned(), source })?;
+    let read = snapshot::read(&mut CopyingReader { input, file });
+    read.map(drop).map_err(|source| Error::Snapshot { path: to.to_owned(), source })
+}
+
+struct CopyingReader<R> {
+    input: R,
+    file: File,
+}
+
+impl<R: Read> Read for CopyingReader<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(target)?;
+        self.file.write_all(&target[..count])?;
+        Ok(count)
     }
 }
 

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-pub use file::Backup;
+pub use file::{Backup, receive};
 pub use folder::{Entries, from_folder};
 pub(crate) use folder::{replayed, state_of};
 pub use remote::fetch;

@@ -7,6 +7,7 @@ pub(crate) mod repair;
 pub(crate) mod scratch;
 pub(crate) mod snapshot;
 pub(crate) mod space;
+pub(crate) mod swap;
 pub(crate) mod wal;
 
 use std::io;

@@ -225,7 +225,7 @@ impl Keeper {
 
     /// True when a majority of the voters, this replica included, holds a file.
     async fn is_safe(&self, name: &str, digest: &str) -> bool {
-        let own = self.shared.config.own.number;
+        let own = self.shared.number();
         let members = self.shared.roster.borrow().members.clone();
         let voters: Vec<_> = members.into_iter().filter(|member| member.role == Role::Voter).collect();
         let (mut holders, needed) = (usize::from(voters.iter().any(|voter| voter.number == own)), voters.len() / 2 + 1);

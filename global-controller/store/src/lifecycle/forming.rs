@@ -2,14 +2,15 @@
 //!
 //! Each replica made an incarnation when its folder was new. The first that hears from all others that they are
 //! empty writes down all incarnations; the others adopt what it wrote. A replica whose folder was lost comes back with
-//! another incarnation than the one written down, and stays out: it no longer knows how it voted.
+//! another incarnation than the one written down, and stays out: it no longer knows how it voted. Where names are
+//! fixed, it waits until the leader has added it as a new replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use super::{Rounds, enter_store, recovery, start_later};
+use super::{Rounds, enter_store, joining, recovery, start_later};
 use crate::config::OpenError;
 use crate::disk::identity::{BackupMark, Formation, Identity};
 use crate::disk::recover;
@@ -22,12 +23,20 @@ use crate::transport::hello::{self, Hello};
 /// Pause between two rounds of questions: short, as a store that starts should lead soon, and cheap.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
+/// The way into a store that a round of questions has found.
+enum Entrance {
+    /// This replica is one of those that form the store.
+    Form(Formation),
+    /// This replica was added, under this number, to a store that exists.
+    Join(Formation, Roster, u64),
+}
+
 /// Asks until the store is formed, and starts the replica then.
 pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
     let mut rounds = Rounds::every(ROUND_PAUSE);
-    let formation = loop {
+    let entrance = loop {
         match ask_all(&shared).await {
-            Ok(formation) => break formation,
+            Ok(entrance) => break entrance,
             Err(reason) if rounds.explains() => tracing::warn!(reason, "the store isn't formed yet"),
             Err(_) => {}
         }
@@ -35,14 +44,20 @@ pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
             return;
         }
     };
-    tracing::info!(members = ?formation.members, "the store is formed");
-    start_later(shared, commands, move |shared| form(shared, formation)).await;
+    let enter = move |shared: &Shared| match entrance {
+        Entrance::Form(formation) => {
+            tracing::info!(members = ?formation.members, "the store is formed");
+            form(shared, formation)
+        }
+        Entrance::Join(formation, roster, number) => joining::join(shared, formation, roster, number),
+    };
+    start_later(shared, commands, enter).await;
 }
 
 /// Writes the beginning of a new store, which is the same on all its replicas.
 pub(super) fn form(shared: &Shared, formation: Formation) -> Result<(), OpenError> {
     let restored = formation.restored.clone();
-    enter_store(shared, formation, |formed| {
+    enter_store(shared, formation, shared.number(), |formed| {
         let path = shared.layout.root().to_owned();
         let options = recovery(shared, formed);
         match restored {
@@ -53,8 +68,8 @@ pub(super) fn form(shared: &Shared, formation: Formation) -> Result<(), OpenErro
     })
 }
 
-/// One round of questions: the formation, or everything that is missing for it.
-async fn ask_all(shared: &Shared) -> Result<Formation, String> {
+/// One round of questions: the way into the store, or everything that is missing for it.
+async fn ask_all(shared: &Shared) -> Result<Entrance, String> {
     let identity = shared.identity();
     let mut members: BTreeMap<String, u64> = [(identity.id.clone(), identity.incarnation)].into();
     let mut restored = identity.restored.clone();
@@ -68,7 +83,21 @@ async fn ask_all(shared: &Shared) -> Result<Formation, String> {
             }
         };
         if let Some(formation) = hello.formation {
-            return adopt(shared, &peer.id, formation, hello.roster.as_ref());
+            let is_founder = formation.members.get(&identity.id) == Some(&identity.incarnation);
+            if is_founder || identity.restored.is_some() || !shared.config.has_fixed_names() {
+                return adopt(shared, &peer.id, formation, hello.roster.as_ref()).map(Entrance::Form);
+            }
+            let roster = hello.roster.unwrap_or_default();
+            let added = roster.by_id(&identity.id).filter(|added| added.incarnation == identity.incarnation);
+            if let Some(number) = added.map(|added| added.number) {
+                return Ok(Entrance::Join(formation, roster, number));
+            }
+            missing.push(format!(
+                "{} belongs to a store, whose leader has not added this replica yet; if it has no leader because most \
+                 volumes are lost, see 'When most volumes are lost' in docs/operations.md",
+                peer.id
+            ));
+            continue;
         }
         match begin_with(restored.as_ref(), &hello) {
             Ok(agreed) => {
@@ -78,7 +107,7 @@ async fn ask_all(shared: &Shared) -> Result<Formation, String> {
             Err(reason) => missing.push(format!("{}: {reason}", peer.id)),
         }
     }
-    if missing.is_empty() { Ok(Formation { members, restored }) } else { Err(missing.join("; ")) }
+    if missing.is_empty() { Ok(Entrance::Form(Formation { members, restored })) } else { Err(missing.join("; ")) }
 }
 
 /// The backup that this replica and one without a store would begin from together, if any, or why they can't.

@@ -31,9 +31,7 @@ pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
             return;
         }
     };
-    tracing::info!(members = ?roster.members, "this replica was added to the store");
-    shared.learn(roster);
-    start_later(shared, commands, move |shared| join(shared, formation)).await;
+    start_later(shared, commands, move |shared| join(shared, formation, roster, shared.number())).await;
 }
 
 fn explain(own: &ReplicaConfig, reason: &str) {
@@ -47,12 +45,16 @@ fn explain(own: &ReplicaConfig, reason: &str) {
 }
 
 /// Writes the beginning of a replica that joins a store: it knows of no vote, and gets everything else from a leader.
-fn join(shared: &Shared, formation: Formation) -> Result<(), OpenError> {
-    enter_store(shared, formation, |joined| {
+pub(super) fn join(shared: &Shared, formation: Formation, roster: Roster, number: u64) -> Result<(), OpenError> {
+    tracing::info!(members = ?roster.members, "this replica was added to the store");
+    enter_store(shared, formation, number, |joined| {
         let path = shared.layout.root().to_owned();
         let options = recovery(shared, joined);
         recover::join(&shared.layout, &options).map_err(|source| OpenError::Recover { path, source })
-    })
+    })?;
+    // Only now: the number that it had before may be that of a replica which was removed.
+    shared.learn(roster);
+    Ok(())
 }
 
 /// One round of questions: the store's formation and members once one of these knows this replica, or what each said.

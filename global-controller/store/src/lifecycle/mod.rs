@@ -19,10 +19,10 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{CheckedConfig, Config, OpenError, Tuning};
+use crate::config::{Bootstrap, CheckedConfig, Config, OpenError, Tuning};
 use crate::disk::Layout;
 use crate::disk::identity::{self, Formation, Identity};
-use crate::disk::recover;
+use crate::disk::{recover, swap};
 use crate::handle::{OPERATIONS, Shared};
 use crate::history::History;
 use crate::inbox::{Command, INBOX};
@@ -51,7 +51,7 @@ impl Stage {
     pub(crate) fn of(config: &Config, identity: &Identity) -> Self {
         match (&identity.formation, &identity.restored) {
             (Some(_), _) => Self::Member,
-            (None, None) if config.join => Self::Joining,
+            (None, None) if config.bootstrap == Bootstrap::Join => Self::Joining,
             (None, _) => Self::Forming,
         }
     }
@@ -89,9 +89,11 @@ async fn blocking<T: Send + 'static>(
 
 fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) -> Result<Arc<Shared>, OpenError> {
     let path = config.config.data_dir.clone();
-    let layout = Layout::new(&path).map_err(|source| OpenError::Folder { path: path.clone(), source })?;
+    let layout = swap::take_next(&path).and_then(|()| Layout::new(&path));
+    let layout = layout.map_err(|source| OpenError::Folder { path: path.clone(), source })?;
     let unfit = |source: identity::Error| OpenError::Identity { path: path.clone(), source };
-    let (id, number) = (config.own.id.as_str(), config.own.number);
+    let given = Identity::peek(&layout).ok().filter(|_| config.has_fixed_names()).map(|known| known.number);
+    let (id, number) = (config.own.id.as_str(), given.unwrap_or(config.own.number));
     let identity = Identity::open(&layout, &config.config.cluster, id, number).map_err(unfit)?;
     config.check_stage(Stage::of(&config.config, &identity))?;
     restore::check(&layout, &identity).map_err(|source| OpenError::Restore { path: path.clone(), source })?;
@@ -120,11 +122,12 @@ fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) ->
     }))
 }
 
-/// Writes the formation into the identity, after `begin` has written the beginning of the log. Without effect on a
+/// Writes formation and number into the identity, after `begin` has written the beginning of the log. Without effect on a
 /// replica that belongs to a store already.
 fn enter_store(
     shared: &Shared,
     formation: Formation,
+    number: u64,
     begin: impl FnOnce(&Identity) -> Result<(), OpenError>,
 ) -> Result<(), OpenError> {
     let mut identity = shared.identity.lock().unwrap_or_else(PoisonError::into_inner);
@@ -133,6 +136,7 @@ fn enter_store(
     }
     let mut entered = identity.clone();
     entered.formation = Some(formation);
+    entered.number = number;
     entered.restored = None;
     begin(&entered)?;
     let path = shared.layout.root().to_owned();
@@ -148,7 +152,7 @@ fn recovery(shared: &Shared, identity: &Identity) -> recover::Options {
         log_file_bytes: shared.tuning.log_file_bytes,
         closed: shared.closed.clone(),
         membership: roster::formed_membership(&shared.config, identity),
-        own: Some(shared.config.own.number),
+        own: Some(identity.number),
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn start(
         shared.strangers.notify_one();
     }
     let node_config = store_node::Config {
-        id: shared.config.own.number,
+        id: shared.number(),
         boot: crate::unique::number(),
         seed: crc32fast::hash(shared.config.config.cluster.as_bytes()).into(),
         snapshots: shared.tuning.snapshots,

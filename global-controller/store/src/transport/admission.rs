@@ -11,6 +11,8 @@ use crate::handle::Shared;
 pub(crate) const CLUSTER: &str = "x-store-cluster";
 /// The sender's incarnation.
 const INCARNATION: &str = "x-store-incarnation";
+/// The number of the replica that Raft's messages are for: its successor has the same name and URL.
+pub(crate) const RECIPIENT: &str = "x-store-recipient";
 
 /// A refusal, with its reason in the body.
 pub(crate) struct Refusal {
@@ -52,6 +54,10 @@ fn certified(shared: &Shared, parts: &Parts) -> Result<String, Refusal> {
     }
     let roster = shared.roster.borrow();
     if roster.is_retired(name) {
+        // The name may be that of a successor by now. The one that was removed finds its number among the retired ones.
+        if shared.config.has_fixed_names() {
+            return Ok(name.clone());
+        }
         return Err(Refusal::new(StatusCode::GONE, format!("'{name}' was removed from this store")));
     }
     if roster.by_id(name).is_none() && shared.config.by_id(name).is_none() {
@@ -96,8 +102,13 @@ pub(crate) fn member(shared: &Shared, parts: &Parts) -> Result<u64, Refusal> {
     };
     let known = peer.incarnation;
     if incarnation != Some(known) {
+        // Perhaps it has replaced the one that is known here.
+        shared.strangers.notify_one();
         let reason = format!("'{replica}' is known as incarnation {known}, not {incarnation:?}");
         return Err(Refusal::new(StatusCode::CONFLICT, reason));
+    }
+    if let Some(other) = text(&parts.headers, RECIPIENT).filter(|number| number.parse() != Ok(shared.number())) {
+        return Err(Refusal::new(StatusCode::CONFLICT, format!("this is replica {}, not {other}", shared.number())));
     }
     Ok(peer.number)
 }

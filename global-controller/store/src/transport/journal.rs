@@ -100,7 +100,7 @@ pub(crate) async fn held_by(shared: &Shared, member: &Peer) -> Result<BTreeMap<S
 
 /// Gets a file from another member, whichever has it, under a temporary name; or says why none sent it.
 pub(crate) async fn fetch(shared: &Shared, name: &str, digest: &str) -> Result<(PathBuf, FileIndex), String> {
-    let own = shared.config.own.number;
+    let own = shared.number();
     let members = shared.roster.borrow().members.clone();
     let wanted = Wanted { name: name.to_owned(), digest: digest.to_owned() };
     let mut reasons = Vec::new();

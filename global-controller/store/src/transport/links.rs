@@ -83,7 +83,7 @@ impl Links {
 
     /// All other members, or nobody once this replica is none.
     fn wanted(&self) -> HashMap<u64, ReplicaConfig> {
-        let own = self.shared.config.own.number;
+        let own = self.shared.number();
         let roster = self.roster.borrow();
         if roster.by_number(own).is_none() || self.shared.removed.load(Ordering::Relaxed) {
             return HashMap::new();

@@ -63,7 +63,8 @@ pub(crate) async fn send(shared: &Shared, order: SnapshotOrder) -> Result<(), Er
     frames::push(&mut announcement, &SnapshotMessage::encode(order.term, &meta));
     let first = futures::stream::once(async move { Ok::<_, std::io::Error>(Bytes::from(announcement)) });
     let url = format!("{}/raft/snapshot", peer.url.trim_end_matches('/'));
-    let request = admission::introduce(shared, client.post(url)).timeout(DEADLINE);
+    let request =
+        admission::introduce(shared, client.post(url)).header(admission::RECIPIENT, peer.number).timeout(DEADLINE);
     let answer = request.body(reqwest::Body::wrap_stream(first.chain(chunks_of(file)))).send().await?;
     let status = answer.status();
     if status.is_success() {
@@ -129,7 +130,7 @@ async fn take(shared: &Shared, from: u64, body: Body, path: &Path) -> Result<(Sn
             _ => return Err(unfit("the snapshot ends before its announcement".to_owned())),
         }
     };
-    let message = SnapshotMessage::decode(announcement, from, shared.config.own.number);
+    let message = SnapshotMessage::decode(announcement, from, shared.number());
     let message = message.map_err(|error| unfit(super::hello::describe(&error)))?;
     let mut file = tokio::fs::File::create(path).await.map_err(failed)?;
     let mut length: u64 = 0;

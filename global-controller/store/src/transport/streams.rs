@@ -44,7 +44,7 @@ pub(crate) async fn connect(
     let Ok(guard) = Arc::clone(&queue).try_lock_owned() else { return unlock(queue, "locked".to_owned()).await };
     let body = reqwest::Body::wrap_stream(chunks(guard, Arc::clone(bytes), Arc::clone(&taken)));
     let url = format!("{}/raft/stream", peer.url.trim_end_matches('/'));
-    let request = admission::introduce(shared, client.post(url)).body(body);
+    let request = admission::introduce(shared, client.post(url)).header(admission::RECIPIENT, peer.number).body(body);
     let exchange = async {
         match request.send().await {
             Ok(answer) => {
@@ -99,7 +99,11 @@ async fn greet(shared: &Shared, peer: &ReplicaConfig) -> Result<(), String> {
     if hello.formation.is_none() || hello.formation != own {
         return Err(format!("it belongs to another formation: {:?}, not {own:?}", hello.formation));
     }
-    let known = shared.peer_by_id(&hello.id).map(|peer| peer.incarnation);
+    if hello.roster.is_some_and(|roster| roster.retired.contains_key(&shared.number())) {
+        shared.note_removal(&peer.id);
+        return Err("this replica was removed".to_owned());
+    }
+    let known = shared.peer_by_number(peer.number).map(|peer| peer.incarnation);
     if known != Some(hello.incarnation) {
         return Err(format!("it is incarnation {}, not {known:?}", hello.incarnation));
     }
@@ -133,7 +137,7 @@ fn chunks(
 pub(crate) async fn receive(State(shared): State<Arc<Shared>>, request: Request) -> Result<StatusCode, Refusal> {
     let (parts, body) = request.into_parts();
     let from = admission::member(&shared, &parts)?;
-    let to = shared.config.own.number;
+    let to = shared.number();
     let mut roster = shared.roster.subscribe();
     let mut frames = Frames::new(MAX_MESSAGE_BYTES);
     let mut stream = body.into_data_stream();

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use federated_store::{Config, JournalLimits, ReplicaConfig, Store, Tuning};
+use federated_store::{Bootstrap, Config, JournalLimits, ReplicaConfig, Store, Tuning};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +27,11 @@ pub struct Cluster {
     pub tuning: Tuning,
     /// Replicas with which the store is formed; those after them join.
     formed: usize,
+    /// The number of replicas that a pod is told of when it starts; none if the replicas are no pods.
+    pods: Option<usize>,
     folder: PathBuf,
+    /// Sockets that are bound to the ports of the replicas, and never listen.
+    reserved: Vec<TcpSocket>,
     temporary: Option<tempfile::TempDir>,
 }
 
@@ -59,16 +63,19 @@ impl Cluster {
 
     /// Replicas whose folders outlive this process.
     pub fn in_folder(folder: &Path, tuning: Tuning) -> Self {
-        // All ports are reserved at once, so that no two replicas get the same one.
-        let listeners: Vec<_> = (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let replicas = (1_u64..).zip(&listeners).map(|(number, listener)| ReplicaConfig {
-            id: format!("controller-{number}"),
-            number,
-            url: format!("https://{}", listener.local_addr().unwrap()),
-        });
-        let replicas = replicas.collect();
-        let (authority, running, folder) = (Authority::new(), vec![None, None, None], folder.to_owned());
-        Self { authority, replicas, running, tuning, formed: 3, folder, temporary: None }
+        let mut cluster = Self {
+            authority: Authority::new(),
+            replicas: Vec::new(),
+            running: Vec::new(),
+            tuning,
+            formed: 3,
+            pods: None,
+            folder: folder.to_owned(),
+            reserved: Vec::new(),
+            temporary: None,
+        };
+        while cluster.add_place() < 2 {}
+        cluster
     }
 
     pub fn folder(&self, place: usize) -> PathBuf {
@@ -78,21 +85,64 @@ impl Cluster {
     pub fn config(&self, place: usize, folder: &Path) -> Config {
         let id = self.replicas[place].id.clone();
         let client = Some(self.authority.client(Role::Replica, &id));
-        let (cluster, data_dir, replicas) = ("test".to_owned(), folder.to_owned(), self.replicas.clone());
-        let join = place >= self.formed;
-        Config { cluster, id, data_dir, replicas, join, client, tick: Config::TICK, journal: JournalLimits::default() }
+        let (cluster, data_dir) = ("test".to_owned(), folder.to_owned());
+        let (replicas, bootstrap) = match self.pods {
+            Some(count) => (self.replicas[..count].to_vec(), Bootstrap::FormOrJoin),
+            None if place < self.formed => (self.replicas.clone(), Bootstrap::Form),
+            None => (self.replicas.clone(), Bootstrap::Join),
+        };
+        Config {
+            cluster,
+            id,
+            data_dir,
+            replicas,
+            bootstrap,
+            client,
+            tick: Config::TICK,
+            journal: JournalLimits::default(),
+        }
     }
 
     /// Starts a replica that waits to be added, under a number that was never used; returns its place.
     pub async fn start_joining(&mut self) -> usize {
-        let place = self.replicas.len();
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let (number, url) = (place as u64 + 1, format!("https://{}", listener.local_addr().unwrap()));
-        self.replicas.push(ReplicaConfig { id: format!("controller-{number}"), number, url });
-        self.running.push(None);
-        drop(listener);
+        let place = self.add_place();
         self.start(place).await;
         place
+    }
+
+    /// Five replicas with fixed names, of which none runs yet.
+    pub fn of_pods() -> Self {
+        let mut cluster = Self::unstarted(Tuning::default());
+        while cluster.add_place() < 4 {}
+        cluster
+    }
+
+    /// Starts those of the first pods that don't run. The others keep their configuration.
+    pub async fn scale_up(&mut self, count: usize) {
+        self.pods = Some(count);
+        for place in 0..count {
+            if self.running[place].is_none() {
+                self.start(place).await;
+            }
+        }
+    }
+
+    fn add_place(&mut self) -> usize {
+        let place = self.replicas.len();
+        let (number, url) = (place as u64 + 1, self.reserve_port());
+        self.replicas.push(ReplicaConfig { id: format!("controller-{number}"), number, url });
+        self.running.push(None);
+        place
+    }
+
+    /// The URL of a port that the system gives nobody else, also while its replica doesn't run.
+    fn reserve_port(&mut self) -> String {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let url = format!("https://{}", socket.local_addr().unwrap());
+        self.reserved.push(socket);
+        url
     }
 
     pub async fn start(&mut self, place: usize) {

@@ -40,7 +40,7 @@ async fn run(order: &Order) {
         client: Some(client(&identity, Role::Replica).unwrap()),
         tick: Config::TICK,
         journal: JournalLimits::default(),
-        join: false,
+        bootstrap: federated_store::Bootstrap::Form,
     };
     let (store, router) = match Store::open_with(config, order.tuning()).await {
         Ok(opened) => opened,

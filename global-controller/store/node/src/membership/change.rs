@@ -30,7 +30,7 @@ pub enum MembershipChange {
     AddLearner { number: u64, info: ReplicaInfo },
     /// A learner gets a vote.
     Promote { number: u64 },
-    /// A replica leaves for good; neither its number nor its name can be used again.
+    /// A replica leaves for good; its number can't be used again.
     Remove { number: u64 },
 }
 
@@ -53,9 +53,6 @@ pub enum Refusal {
     /// The number belonged to a replica that was removed.
     #[error("replica {number} was removed; its number is never used again")]
     Retired { number: u64 },
-    /// The name belonged to a replica that was removed.
-    #[error("a replica '{name}' was removed; its name is never used again")]
-    RetiredName { name: String },
     /// A member has this number, name or incarnation.
     #[error("a member has this number, name or incarnation already")]
     Taken,

@@ -50,11 +50,12 @@ fn a_learner_is_added_promoted_and_removed() {
 }
 
 #[test]
-fn numbers_names_and_incarnations_are_never_used_again() {
+fn numbers_are_never_used_again_and_no_two_members_share_a_name_or_an_incarnation() {
     let left = three().after(&MembershipChange::Remove { number: 2 }).unwrap();
     assert_eq!(left.after(&add(2)), Err(Refusal::Retired { number: 2 }));
     let renumbered = MembershipChange::AddLearner { number: 9, info: info(2) };
-    assert_eq!(left.after(&renumbered), Err(Refusal::RetiredName { name: "controller-2".to_owned() }));
+    assert_eq!(left.after(&renumbered).unwrap().learners[&9].name, "controller-2", "a pod keeps its name");
+    assert_eq!(three().after(&renumbered), Err(Refusal::Taken));
     assert_eq!(left.after(&MembershipChange::Remove { number: 2 }), Err(Refusal::Retired { number: 2 }));
     assert_eq!(left.after(&add(3)), Err(Refusal::Taken));
     let copied = ReplicaInfo { incarnation: info(3).incarnation, ..info(9) };

@@ -7,18 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crds::{ClusterScopeRolloutStatus, MemberCluster};
-use kube::ResourceExt as _;
+use crds::ClusterScopeRolloutStatus;
 use rollout_core::{
     Claims, Concern, Desired, HeardAlerts, HubFacts, HubMember, Inputs, Map, MemberFacts, Problem, Reachability,
     Recovery, Rewound, RolloutState, Summary, order, summarize,
 };
 use tokio::time::Instant;
 
+use super::{Pictures, claims};
+use crate::clock;
 use crate::hub::HubRollout;
-use crate::records::ReachRecord;
-use crate::world::World;
-use crate::{claims, clock};
 
 /// Objects on the hub that its agent looks after: it keeps so many fences.
 const MAX_ON_HUB: usize = 2_000;
@@ -36,7 +34,7 @@ pub(crate) struct Look {
     pub inputs: Inputs,
 }
 
-impl World {
+impl Pictures {
     /// Looks at a rollout, among these members.
     pub fn look(&self, uid: &str, members: &Map<MemberFacts>) -> Look {
         let object = self.hub().rollout_by_uid(uid).cloned();
@@ -182,40 +180,6 @@ impl World {
             summarize(&look.state, &look.inputs)
         });
         summary.unwrap_or_else(|| self.summary_of_incident(uid))
-    }
-
-    /// The facts that are known of every member of the hub.
-    pub fn member_facts(&self) -> Map<MemberFacts> {
-        self.hub().members().map(|(name, member)| (name.clone(), self.facts_of(member))).collect()
-    }
-
-    /// The facts that are known of one member. The object need not be the hub's: a plan may come with members of its
-    /// own.
-    pub fn facts_of(&self, member: &MemberCluster) -> MemberFacts {
-        let name = &member.name_any();
-        let labels = member.metadata.labels.clone().unwrap_or_default();
-        let (uploaded, ahead, api_level) = {
-            let mirror = self.mirror();
-            let info = mirror.member(name).and_then(|member| member.info.as_ref());
-            let api_level = info.map_or(crds::FIRST_API_LEVEL, |info| info.api_level);
-            (mirror.is_uploaded(name), mirror.is_ahead(name), api_level)
-        };
-        // What it was told nobody knows, and what it says can't be used: it is owed what comes, as if it were silent.
-        let reachable = if ahead { Reachability::Unreachable } else { self.reachability(name) };
-        MemberFacts { labels, reachable, cordoned: member.spec.cordoned, uploaded: uploaded && !ahead, api_level }
-    }
-
-    /// The state of the connection to a member: by this replica's own ears while it leads, else by what the leader
-    /// wrote down.
-    pub fn reachability(&self, member: &str) -> Reachability {
-        // Bound first: a guard in the scrutinee would be held through the arms.
-        let judged = self.presence().reachability(member, Instant::now());
-        let reach = || self.mirror().member(member).and_then(|member| member.reach.clone());
-        judged.unwrap_or_else(|| match reach() {
-            Some(ReachRecord { reachable: true, .. }) => Reachability::Reachable,
-            Some(ReachRecord { reachable: false, .. }) => Reachability::Unreachable,
-            None => Reachability::Unknown,
-        })
     }
 }
 

@@ -1,10 +1,12 @@
-//! The part of a kubelet that forwards ports. kwok has one, which wants to know the pods beforehand.
+//! The part of a kubelet that forwards ports and runs the commands of `kubectl exec`. kwok has one, which wants to know the pods beforehand.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
 
+use super::pod::ENTER;
 use super::surroundings::address_of;
 use crate::assets::{Assets, Program};
 use crate::control_plane::{ControlPlane, STAGES};
@@ -19,12 +21,12 @@ const REPLICAS: usize = 5;
 
 /// A server that the API server takes for the node's kubelet.
 #[derive(Debug)]
-pub(super) struct Forwarding {
+pub(super) struct StreamingServer {
     pub port: Port,
     _process: Process,
 }
 
-impl Forwarding {
+impl StreamingServer {
     pub async fn start(plane: &ControlPlane, dir: &Path, logs: &Path) -> Result<Self> {
         let assets = Assets::ensure(&[Program::Kwok], &Progress::stderr()).await?;
         let port = Port::take()?;
@@ -32,19 +34,32 @@ impl Forwarding {
         let mut text = STAGES.to_owned();
         for name in (0..REPLICAS).map(|number| format!("{name}-{number}")) {
             let target = json!({"port": people, "address": address_of(&plane.server().url, namespace, &name)});
-            let object = json!({
+            let forward = json!({
                 "apiVersion": "kwok.x-k8s.io/v1alpha1",
                 "kind": "PortForward",
                 "metadata": {"namespace": namespace, "name": name},
                 "spec": {"forwards": [{"ports": [people], "target": target}]},
             });
-            text.push_str("---\n");
-            text.push_str(&crds::yaml::to_string(&object)?);
+            let exec = json!({
+                "apiVersion": "kwok.x-k8s.io/v1alpha1",
+                "kind": "Exec",
+                "metadata": forward["metadata"],
+                "spec": {"execs": [{"local": {"workDir": dir.join(&name)}}]},
+            });
+            for object in [forward, exec] {
+                text.push_str("---\n");
+                text.push_str(&crds::yaml::to_string(&object)?);
+            }
         }
+        // kwok runs a command on this machine, in the pod's folder. What it finds on its PATH leads into the container.
+        let program = dir.join(name);
+        std::fs::write(&program, format!("#!/bin/sh\nexec sh {ENTER} \"$@\"\n"))?;
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755))?;
+        let path = format!("{}:{}", dir.display(), std::env::var("PATH").unwrap_or_default());
         let file = dir.join("forwards.yaml");
         std::fs::write(&file, text).with_context(|| format!("failed to write \"{}\"", file.display()))?;
         let launch = Launch::new(assets.path(Program::Kwok)).arg("--kubeconfig").arg(plane.kubeconfig());
-        let launch = launch.arg("--config").arg(&file).args([
+        let launch = launch.env("PATH", &path).arg("--config").arg(&file).args([
             // It looks after no node: there is none with this label.
             "--manage-all-nodes=false".to_owned(),
             "--manage-nodes-with-label-selector=rollout.example.com/nobody".to_owned(),

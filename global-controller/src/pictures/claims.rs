@@ -7,11 +7,11 @@ use rollout_core::{
     ClaimTable, Claims, Contender, Inputs, Rollout, RolloutState, Target, catch_up_targets, targets, wanted_by_older,
 };
 
+use super::Pictures;
 use crate::hub::HubRollout;
 use crate::mirror::Mirror;
-use crate::world::World;
 
-impl World {
+impl Pictures {
     /// Uids of the rollouts on the hub that change one of these objects.
     pub fn rollouts_on(&self, targets: &BTreeSet<Target>) -> Vec<String> {
         if targets.is_empty() {
