@@ -19,7 +19,7 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::sync::Mutex;
 use tracing::Instrument as _;
 
-use self::fences::{Fences, Loaded};
+use self::fences::{Fences, StoredMarks};
 use self::marks::{Marks, Verdict};
 use crate::assignment::{Assignment, completed, manifest};
 use crate::cluster::{self, call};
@@ -57,7 +57,7 @@ impl Source {
 
 /// The result of taking an assignment in.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Accepted {
+pub enum Acceptance {
     /// The assignment is durable in the local object.
     Written,
     /// The assignment was there already.
@@ -123,12 +123,12 @@ impl Acceptor {
     }
 
     /// Takes one assignment in; when this returns `Ok`, it is durable.
-    pub async fn accept(&self, assignment: &RolloutAssignment, source: Source) -> Result<Accepted, Error> {
+    pub async fn accept(&self, assignment: &RolloutAssignment, source: Source) -> Result<Acceptance, Error> {
         let of = &assignment.spec.rollout;
         self.take_in(assignment, source).instrument(telemetry::span("accept", &of.uid, of.run)).await
     }
 
-    async fn take_in(&self, assignment: &RolloutAssignment, source: Source) -> Result<Accepted, Error> {
+    async fn take_in(&self, assignment: &RolloutAssignment, source: Source) -> Result<Acceptance, Error> {
         let spec = &assignment.spec;
         if spec.member != self.member {
             return Err(Error::Foreign { wanted: spec.member.clone(), here: self.member.clone() });
@@ -203,7 +203,7 @@ impl Acceptor {
         Ok(self.fences.read().await?.marks.is_some_and(|marks| marks.synced))
     }
 
-    async fn attempt(&self, assignment: &RolloutAssignment, source: Source) -> Result<Accepted, Error> {
+    async fn attempt(&self, assignment: &RolloutAssignment, source: Source) -> Result<Acceptance, Error> {
         let spec = &assignment.spec;
         let loaded = self.fences.read().await?;
         let marks = match &loaded.marks {
@@ -219,13 +219,13 @@ impl Acceptor {
         }
         let spec = completed(spec, current.as_ref());
         match &current {
-            Some(current) if current.spec == spec && Assignment::of(current).intact => Ok(Accepted::Unchanged),
-            None if spec.intent == Intent::Withdraw => Ok(Accepted::Gone(Box::new(gone(assignment)))),
+            Some(current) if current.spec == spec && Assignment::of(current).intact => Ok(Acceptance::Unchanged),
+            None if spec.intent == Intent::Withdraw => Ok(Acceptance::Gone(Box::new(gone(assignment)))),
             _ => self.write(&spec, current.as_ref()).await,
         }
     }
 
-    async fn raise(&self, loaded: Loaded, mut marks: Marks, assignment: &RolloutAssignment) -> Result<(), Error> {
+    async fn raise(&self, loaded: StoredMarks, mut marks: Marks, assignment: &RolloutAssignment) -> Result<(), Error> {
         // Without the list nobody knows which marks are tombstones.
         if marks.marks.len() >= marks::MAX_MARKS && !self.cache.is_listed() {
             return Err(Error::Full(marks::Full));
@@ -242,7 +242,7 @@ impl Acceptor {
         &self,
         spec: &RolloutAssignmentSpec,
         current: Option<&RolloutAssignment>,
-    ) -> Result<Accepted, Error> {
+    ) -> Result<Acceptance, Error> {
         let (name, fence) = (&spec.rollout.name, spec.fence);
         let body = manifest(spec, current);
         let parameters = PatchParams::apply(AGENT_MANAGER).force();
@@ -253,7 +253,7 @@ impl Acceptor {
         } else {
             tracing::error!(rollout = name, %fence, "the API server did not keep the assignment as it was sent");
         }
-        Ok(Accepted::Written)
+        Ok(Acceptance::Written)
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::accept::webhook;
-use crate::caretaker::{Caretaker, Ended, Surroundings};
+use crate::caretaker::{Caretaker, PartFailure, Surroundings};
 use crate::hub::Hub;
 use crate::metrics::Metrics;
 use crate::operations::{self, Probes, Vitals};
@@ -42,7 +42,7 @@ pub enum Error {
     },
     /// A part that runs for ever ended.
     #[error(transparent)]
-    Ended(#[from] Ended),
+    Ended(#[from] PartFailure),
 }
 
 /// Runs until `stop` fires.
@@ -69,7 +69,7 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), Erro
             let is_told = stop.is_cancelled();
             stop.cancel();
             let last = care.await;
-            if is_told { last } else { Err(Ended(ended.and_then(Result::ok).unwrap_or("a server that panicked"))) }
+            if is_told { last } else { Err(PartFailure(ended.and_then(Result::ok).unwrap_or("a server that panicked"))) }
         }
     };
     stop.cancel();
@@ -102,19 +102,19 @@ fn serve(
         "the webhook"
     });
     let (vitals, cache) = (Arc::clone(caretaker.vitals()), Arc::clone(caretaker.cache()));
-    let probed = Probed { vitals, cache, identity: Arc::clone(identity) };
+    let probed = AgentProbes { vitals, cache, identity: Arc::clone(identity) };
     servers.spawn(operations::serve(operations, Arc::new(probed), metrics, stop.clone()));
     servers
 }
 
 /// The parts of the agent that probes look at.
-struct Probed {
+struct AgentProbes {
     vitals: Arc<Vitals>,
     cache: Arc<Cache>,
     identity: Arc<Identity>,
 }
 
-impl Probes for Probed {
+impl Probes for AgentProbes {
     fn is_alive(&self) -> Result<(), &'static str> {
         if self.vitals.is_alive() { Ok(()) } else { Err("the main loop hangs") }
     }

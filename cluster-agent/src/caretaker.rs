@@ -17,8 +17,8 @@ use crate::hub::outbox::Outbox;
 use crate::hub::resync::Resync;
 use crate::hub::stream::Stream;
 use crate::hub::{Hub, introduce};
-use crate::lease::{Held, Keeper};
-use crate::metrics::{Counted, Metrics};
+use crate::lease::{Keeper, LeaseWatch};
+use crate::metrics::{GaugeGuard, Metrics};
 use crate::operations::Vitals;
 use crate::options::Care;
 use crate::prometheus::{Beside, Inquirer};
@@ -29,7 +29,7 @@ use crate::reconcile::deadline::Deadlines;
 use crate::reconcile::manifests::kinds::Kinds;
 use crate::reconcile::manifests::rights::Rights;
 use crate::reconcile::manifests::store::Store;
-use crate::reconcile::said::Said;
+use crate::reconcile::said::ReportedRollouts;
 use crate::work::cache::{self, Cache, Writer};
 use crate::work::queue::Queue;
 use crate::work::{self, interests, watches};
@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A part that runs for ever, and ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' ended")]
-pub struct Ended(pub &'static str);
+pub struct PartFailure(pub &'static str);
 
 /// The surroundings of a caretaker.
 pub struct Surroundings {
@@ -64,7 +64,7 @@ pub struct Caretaker {
     acceptor: Arc<Acceptor>,
     outbox: Arc<Outbox>,
     lease: Arc<Keeper>,
-    held: Held,
+    held: LeaseWatch,
     reconciler: Arc<Reconciler>,
     resync: Arc<Resync>,
     inquirer: Arc<Inquirer>,
@@ -93,7 +93,7 @@ impl Caretaker {
             outbox: Arc::clone(&outbox),
             held: held.clone(),
             resync: Arc::clone(&resync),
-            said: Said::default(),
+            said: ReportedRollouts::default(),
             deadlines: Deadlines::default(),
             repairs: Repairs::default(),
             records: Store::new(client.clone(), namespace),
@@ -135,7 +135,7 @@ impl Caretaker {
     }
 
     /// Tells whether this process holds the Lease.
-    pub fn held(&self) -> &Held {
+    pub fn held(&self) -> &LeaseWatch {
         &self.held
     }
 
@@ -156,7 +156,7 @@ impl Caretaker {
 
     /// Looks after the member until `stop` fires or a part fails, and then lets others take the Lease at once. Acts only
     /// once there is a certificate for the hub.
-    pub async fn run(&self, writer: Writer, identity: &Identity, stop: &CancellationToken) -> Result<(), Ended> {
+    pub async fn run(&self, writer: Writer, identity: &Identity, stop: &CancellationToken) -> Result<(), PartFailure> {
         let mut parts: JoinSet<&'static str> = JoinSet::new();
         let (cache, queue) = (Arc::clone(&self.cache), Arc::clone(&self.queue));
         let (resync, metrics) = (Arc::clone(&self.resync), Arc::clone(&self.metrics));
@@ -186,7 +186,7 @@ impl Caretaker {
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),
             () = work => Ok(()),
-            ended = parts.join_next() => Err(Ended(ended.and_then(Result::ok).unwrap_or("a part that panicked"))),
+            ended = parts.join_next() => Err(PartFailure(ended.and_then(Result::ok).unwrap_or("a part that panicked"))),
         };
         // Or it takes the Lease again.
         parts.shutdown().await;
@@ -199,7 +199,7 @@ impl Caretaker {
         let mut held = self.held.clone();
         loop {
             held.gained().await;
-            let term = Counted::new(&self.metrics.lease_held);
+            let term = GaugeGuard::new(&self.metrics.lease_held);
             let mut tasks = self.term();
             tokio::select! {
                 () = held.lost() => tracing::warn!("the Lease is not held any more: stopped acting"),

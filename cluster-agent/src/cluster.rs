@@ -74,10 +74,10 @@ impl Error {
     }
 
     /// Fields that were to be applied, and that belong to somebody else.
-    pub fn contested(&self) -> Vec<Contested> {
+    pub fn contested(&self) -> Vec<ContestedField> {
         let Self::Answer { code: 409, causes, .. } = self else { return Vec::new() };
         let ours = causes.iter().filter(|cause| cause.reason == "FieldManagerConflict");
-        ours.map(|cause| Contested { field: cause.field.clone(), manager: manager_in(&cause.message) }).collect()
+        ours.map(|cause| ContestedField { field: cause.field.clone(), manager: manager_in(&cause.message) }).collect()
     }
 
     /// The API server's message when fields of a body that was to be applied are not those of its kind. The API server
@@ -146,7 +146,7 @@ const ASKED: [&str; 2] = ["failed calling webhook", "conversion webhook for"];
 
 /// A field that belongs to another field manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Contested {
+pub struct ContestedField {
     /// The path of the field, as the API server writes it: ".spec.replicas".
     pub field: String,
     /// The field manager that owns the field.

@@ -10,7 +10,7 @@ use kube::api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use crate::cluster::{Error, call};
-use crate::lease::Held;
+use crate::lease::LeaseWatch;
 use crate::logging::with_causes;
 
 /// The pause before trying again while the API server doesn't answer.
@@ -20,7 +20,7 @@ const SERVED_WITHIN: usize = 10;
 
 /// Applies it once this pod holds the Lease, unless there is the same one or a newer one. Tries until the API server
 /// answers; where it forbids that, a person applies the definition at each upgrade.
-pub async fn apply(client: Client, mut held: Held) {
+pub async fn apply(client: Client, mut held: LeaseWatch) {
     held.gained().await;
     let ours = crds::definition_of_member();
     while let Err(error) = apply_once(&Api::all(client.clone()), &ours).await {

@@ -31,7 +31,7 @@ use self::folder::Folder;
 use self::peers::Peers;
 use self::picture::Picture;
 use crate::agent::listen;
-use crate::caretaker::Ended;
+use crate::caretaker::PartFailure;
 use crate::metrics::Metrics;
 use crate::operations::{self, Probes, Vitals};
 use crate::{agent, cluster};
@@ -44,11 +44,11 @@ const SETTLE: Duration = Duration::from_millis(50);
 const GRACE: Duration = Duration::from_secs(3);
 
 /// The access to a member, or why there is none, in words for people.
-type Wanted = Result<Access, String>;
+type AccessResult = Result<Access, String>;
 
 /// A member that this host looks after, and the task that does it.
-struct Held {
-    wanted: watch::Sender<Option<Wanted>>,
+struct HostedMember {
+    wanted: watch::Sender<Option<AccessResult>>,
     task: AbortOnDropHandle<()>,
 }
 
@@ -67,7 +67,8 @@ pub async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), 
     let picture = Arc::new(Picture::follow(&mut parts, &hub, &news));
     let peers = Arc::new(Peers::new(hub.clone(), &settings.care.identity));
     let folder = settings.folder.clone().map(|folder| Arc::new(Folder::new(folder)));
-    let probed = Probed { vitals: Arc::clone(&vitals), picture: Arc::clone(&picture), identity: Arc::clone(&identity) };
+    let probed =
+        HostProbes { vitals: Arc::clone(&vitals), picture: Arc::clone(&picture), identity: Arc::clone(&identity) };
     parts.spawn(operations::serve(operations, Arc::new(probed), Arc::clone(&metrics), stop.clone()));
     parts.spawn(certificate::keep(settings.clone(), hub.clone(), Arc::clone(&identity)));
     let (others, heard) = (Arc::clone(&peers), Arc::clone(&news));
@@ -76,7 +77,7 @@ pub async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), 
         parts.spawn(Arc::clone(folder).follow(hub.clone(), Arc::clone(&news)));
     }
     let around = Arc::new(charge::Surroundings { settings, hub, client, identity, metrics });
-    let mut held: BTreeMap<String, Held> = BTreeMap::new();
+    let mut held: BTreeMap<String, HostedMember> = BTreeMap::new();
     let work = async {
         loop {
             vitals.beat();
@@ -88,7 +89,7 @@ pub async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), 
     let ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
         () = work => Ok(()),
-        ended = parts.join_next() => Err(Ended(ended.and_then(Result::ok).unwrap_or("a part that panicked"))),
+        ended = parts.join_next() => Err(PartFailure(ended.and_then(Result::ok).unwrap_or("a part that panicked"))),
     };
     let is_told = stop.is_cancelled();
     stop.cancel();
@@ -98,7 +99,7 @@ pub async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), 
 
 /// The members that this host is to look after, each with its access. Those of the folder are known to no other host, or
 /// to one with the same folder; then the member's Lease decides.
-fn wanted(picture: &Picture, peers: &Peers, folder: Option<&Folder>) -> BTreeMap<String, Wanted> {
+fn wanted(picture: &Picture, peers: &Peers, folder: Option<&Folder>) -> BTreeMap<String, AccessResult> {
     let mut wanted = BTreeMap::new();
     for (member, secret) in picture.members() {
         match (secret, folder.and_then(|folder| folder.access(&member))) {
@@ -113,7 +114,11 @@ fn wanted(picture: &Picture, peers: &Peers, folder: Option<&Folder>) -> BTreeMap
 }
 
 /// Begins to look after members that are new here, tells the others what has changed, and lets go of the rest.
-fn divide(held: &mut BTreeMap<String, Held>, wanted: &BTreeMap<String, Wanted>, around: &Arc<charge::Surroundings>) {
+fn divide(
+    held: &mut BTreeMap<String, HostedMember>,
+    wanted: &BTreeMap<String, AccessResult>,
+    around: &Arc<charge::Surroundings>,
+) {
     held.retain(|member, one| {
         let now = wanted.get(member);
         one.wanted.send_if_modified(|before| {
@@ -128,13 +133,13 @@ fn divide(held: &mut BTreeMap<String, Held>, wanted: &BTreeMap<String, Wanted>, 
         held.entry(member.clone()).or_insert_with(|| {
             let (sender, receiver) = watch::channel(Some(access.clone()));
             let charge = Charge { member: member.clone(), wanted: receiver, around: Arc::clone(around) };
-            Held { wanted: sender, task: AbortOnDropHandle::new(tokio::spawn(charge.run())) }
+            HostedMember { wanted: sender, task: AbortOnDropHandle::new(tokio::spawn(charge.run())) }
         });
     }
 }
 
 /// Lets others have all members at once.
-async fn let_go(held: BTreeMap<String, Held>, peers: &Peers) {
+async fn let_go(held: BTreeMap<String, HostedMember>, peers: &Peers) {
     peers.leave().await;
     for one in held.values() {
         one.wanted.send_replace(None);
@@ -145,13 +150,13 @@ async fn let_go(held: BTreeMap<String, Held>, peers: &Peers) {
 }
 
 /// The parts of a host that probes look at.
-struct Probed {
+struct HostProbes {
     vitals: Arc<Vitals>,
     picture: Arc<Picture>,
     identity: Arc<Identity>,
 }
 
-impl Probes for Probed {
+impl Probes for HostProbes {
     fn is_alive(&self) -> Result<(), &'static str> {
         if self.vitals.is_alive() { Ok(()) } else { Err("the main loop hangs") }
     }

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crds::{AUTHORITIES_KEY, ENROLMENT_SECRET, Enrol, Issued, Renew, TOKEN_KEY, short_sha256};
+use crds::{AUTHORITIES_KEY, ENROLMENT_SECRET, Enrol, IssuedCertificate, Renew, TOKEN_KEY, short_sha256};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use mutual_tls::{AuthorityError, Credentials, Identity, Role};
 
-use self::kept::{Kept, Step, Token};
+use self::kept::{CertificateSecret, Step, Token};
 use crate::cluster::{self, call};
 use crate::hub::{self, Hub};
-use crate::lease::Held;
+use crate::lease::LeaseWatch;
 use crate::logging::with_causes;
 use crate::options::Settings;
 
@@ -73,14 +73,14 @@ pub struct Keeper {
 
 enum Source {
     Folder(PathBuf),
-    Hub(Box<Enrolled>),
+    Hub(Box<HubIssuer>),
 }
 
-/// What a certificate from the hub needs.
-struct Enrolled {
+/// The means to get a certificate from the hub.
+struct HubIssuer {
     secrets: Api<Secret>,
     hub: Arc<Hub>,
-    held: Held,
+    held: LeaseWatch,
 }
 
 /// The certificate as far as it is known at the start: that of a folder must be there, that of the hub comes later.
@@ -93,10 +93,16 @@ pub fn begin(settings: &Settings) -> Result<Arc<Identity>, Error> {
 
 impl Keeper {
     /// Keeps this certificate fresh; `held` tells whether this pod is the one that asks the hub.
-    pub fn new(settings: &Settings, identity: &Arc<Identity>, client: &Client, hub: &Arc<Hub>, held: &Held) -> Self {
+    pub fn new(
+        settings: &Settings,
+        identity: &Arc<Identity>,
+        client: &Client,
+        hub: &Arc<Hub>,
+        held: &LeaseWatch,
+    ) -> Self {
         let source = match &settings.tls_dir {
             Some(dir) => Source::Folder(dir.clone()),
-            None => Source::Hub(Box::new(Enrolled {
+            None => Source::Hub(Box::new(HubIssuer {
                 secrets: Api::namespaced(client.clone(), &settings.care.namespace),
                 hub: Arc::clone(hub),
                 held: held.clone(),
@@ -148,14 +154,14 @@ impl Keeper {
     }
 
     async fn look(&self) -> Result<(), Error> {
-        let Enrolled { secrets, hub, held } = match &self.source {
+        let HubIssuer { secrets, hub, held } = match &self.source {
             Source::Folder(dir) => {
                 self.identity.replace(load(dir, &self.member)?);
                 return Ok(());
             }
             Source::Hub(enrolled) => enrolled.as_ref(),
         };
-        let kept = Kept::read(secrets).await?;
+        let kept = CertificateSecret::read(secrets).await?;
         self.take(&kept)?;
         if !held.now() {
             return Ok(());
@@ -168,7 +174,7 @@ impl Keeper {
             Step::Expired => Err(self.not_enrolled("the certificate has expired")),
             Step::Renew => {
                 let (kept, request) = kept.with_next_key(secrets, &self.member).await?;
-                let issued: Issued = hub.ask("/v1/renew", &Renew { request }).await?;
+                let issued: IssuedCertificate = hub.ask("/v1/renew", &Renew { request }).await?;
                 let kept = kept.with_certificate(secrets, &issued, None).await?;
                 tracing::info!("the certificate is renewed");
                 self.take(&kept)
@@ -177,7 +183,8 @@ impl Keeper {
                 let (kept, request) = kept.with_next_key(secrets, &self.member).await?;
                 let stranger =
                     Hub::new(mutual_tls::stranger(&token.authorities, self.proxy.as_deref())?, hub.urls().to_vec());
-                let issued: Issued = stranger.ask("/v1/enrol", &Enrol { token: token.text.clone(), request }).await?;
+                let issued: IssuedCertificate =
+                    stranger.ask("/v1/enrol", &Enrol { token: token.text.clone(), request }).await?;
                 let kept = kept.with_certificate(secrets, &issued, Some(token)).await?;
                 tracing::info!(member = self.member, "the hub has enrolled this cluster");
                 self.take(&kept)
@@ -186,7 +193,7 @@ impl Keeper {
     }
 
     /// Uses what the Secret has, if it is anything new.
-    fn take(&self, kept: &Kept) -> Result<(), Error> {
+    fn take(&self, kept: &CertificateSecret) -> Result<(), Error> {
         let Some(credentials) = kept.credentials()? else { return Ok(()) };
         check_subject(&credentials, Role::Member, &self.member)?;
         if self.identity.credentials().is_none_or(|own| own.renew_at() != credentials.renew_at()) {

@@ -13,7 +13,7 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio::sync::watch;
 
-use self::decision::{DURATION, Decision, GIVE_UP, Observer, RENEW, Seen};
+use self::decision::{DURATION, Decision, GIVE_UP, LeaseRecord, Observer, RENEW};
 use crate::cluster::{Error, call};
 use crate::logging::with_causes;
 use crate::operations::Vitals;
@@ -29,9 +29,9 @@ const RELEASE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Tells whether this process holds the Lease.
 #[derive(Clone, Debug)]
-pub struct Held(watch::Receiver<Option<Instant>>);
+pub struct LeaseWatch(watch::Receiver<Option<Instant>>);
 
-impl Held {
+impl LeaseWatch {
     /// True if the Lease is held at this moment.
     pub fn now(&self) -> bool {
         self.0.borrow().is_some_and(|until| Instant::now() < until)
@@ -81,10 +81,10 @@ pub struct Keeper {
 
 impl Keeper {
     /// A keeper for the Lease in this namespace, under this identity.
-    pub fn new(client: Client, namespace: &str, identity: &str, vitals: Arc<Vitals>) -> (Self, Held) {
+    pub fn new(client: Client, namespace: &str, identity: &str, vitals: Arc<Vitals>) -> (Self, LeaseWatch) {
         let (held, receiver) = watch::channel(None);
         let keeper = Self { api: Api::namespaced(client, namespace), identity: identity.to_owned(), held, vitals };
-        (keeper, Held(receiver))
+        (keeper, LeaseWatch(receiver))
     }
 
     /// Keeps trying for the Lease, and keeps it, for ever.
@@ -179,8 +179,8 @@ fn taken(written: Result<(), Error>) -> Result<Decision, Error> {
     }
 }
 
-fn seen(spec: &LeaseSpec) -> Seen {
-    Seen {
+fn seen(spec: &LeaseSpec) -> LeaseRecord {
+    LeaseRecord {
         holder: spec.holder_identity.clone().unwrap_or_default(),
         renewed: spec.renew_time.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
         duration: Duration::from_secs(spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).unwrap_or(0)),
@@ -194,7 +194,7 @@ mod tests {
     #[tokio::test]
     async fn semantics_15_a_change_that_began_under_the_lease_does_not_outlive_it() {
         let (keeper, receiver) = watch::channel(None);
-        let held = Held(receiver);
+        let held = LeaseWatch(receiver);
         assert_eq!(held.during(async { 1 }).await, None, "without it nothing begins");
         keeper.send_replace(Some(Instant::now() + GIVE_UP));
         assert_eq!(held.during(async { 1 }).await, Some(1));

@@ -14,7 +14,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Reconciled {
+struct ReconcileLabels {
     intent: &'static str,
     result: &'static str,
 }
@@ -25,7 +25,7 @@ struct Outcome {
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Accepted {
+struct AcceptLabels {
     source: &'static str,
 }
 
@@ -33,10 +33,10 @@ struct Accepted {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    reconciles: Family<Reconciled, Histogram, fn() -> Histogram>,
+    reconciles: Family<ReconcileLabels, Histogram, fn() -> Histogram>,
     applies: Family<Outcome, Counter>,
     reports: Family<Outcome, Counter>,
-    accepted: Family<Accepted, Counter>,
+    accepted: Family<AcceptLabels, Counter>,
     inquiries: Family<Outcome, Counter>,
     /// Streams of assignments that are open: one, and in a host one for each member.
     pub stream_connected: Gauge,
@@ -54,9 +54,9 @@ pub struct Metrics {
 
 /// One of what a gauge counts, as long as this lives.
 #[derive(Debug)]
-pub struct Counted(Gauge);
+pub struct GaugeGuard(Gauge);
 
-impl Counted {
+impl GaugeGuard {
     /// Counts one more.
     pub fn new(gauge: &Gauge) -> Self {
         gauge.inc();
@@ -64,7 +64,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -78,7 +78,7 @@ fn durations() -> Histogram {
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("cluster_agent");
-        let reconciles = Family::<Reconciled, Histogram>::new_with_constructor(durations as fn() -> Histogram);
+        let reconciles = Family::<ReconcileLabels, Histogram>::new_with_constructor(durations as fn() -> Histogram);
         let (applies, reports, accepted) = (Family::default(), Family::default(), Family::default());
         let inquiries = Family::default();
         let (stream_connected, lease_held) = (Gauge::default(), Gauge::default());
@@ -122,7 +122,7 @@ impl Default for Metrics {
 impl Metrics {
     /// Notes a reconcile.
     pub fn reconciled(&self, intent: &'static str, result: &'static str, took: Duration) {
-        self.reconciles.get_or_create(&Reconciled { intent, result }).observe(took.as_secs_f64());
+        self.reconciles.get_or_create(&ReconcileLabels { intent, result }).observe(took.as_secs_f64());
     }
 
     /// Notes a write to a workload: "applied", "repaired", "conflict", "refused", "failed".
@@ -138,7 +138,7 @@ impl Metrics {
     /// Notes an assignment that is durable here: from the "webhook", from the "list" at the start of a stream, or from
     /// the "stream" later.
     pub fn accepted(&self, source: &'static str) {
-        self.accepted.get_or_create(&Accepted { source }).inc();
+        self.accepted.get_or_create(&AcceptLabels { source }).inc();
     }
 
     /// Notes an inquiry whose answers were "sent", or not: "failed", "dropped".

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crds::{Finding, Found, Inquiry};
+use crds::{Finding, Inquiry, QueryResult};
 use futures::{StreamExt as _, stream};
 use prometheus_asker::{Answer, Failure, Health, Moments, Question, ask, with_causes};
 use reqwest::header::HeaderValue;
@@ -108,8 +108,8 @@ impl Inquirer {
         });
     }
 
-    async fn answers(&self, queries: &[String], at_millis: i64, limit: Duration) -> Vec<Found> {
-        let all = |why: &str| queries.iter().map(|_| Found::Failed(why.to_owned())).collect();
+    async fn answers(&self, queries: &[String], at_millis: i64, limit: Duration) -> Vec<QueryResult> {
+        let all = |why: &str| queries.iter().map(|_| QueryResult::Failed(why.to_owned())).collect();
         let Some(beside) = &self.beside else { return all("its agent has no --prometheus-url") };
         if queries.len() > MAX_QUERIES {
             return all("its agent takes 64 queries at most");
@@ -187,14 +187,14 @@ async fn read(path: &PathBuf) -> Result<Vec<u8>, Error> {
 }
 
 /// The answer as the hub is told it: which labels a series has plays no part.
-fn found(answer: Answer) -> Found {
+fn found(answer: Answer) -> QueryResult {
     match answer {
         Answer::Vector(series) if series.len() > MAX_SERIES => {
-            Found::Failed(format!("{} series, at most {MAX_SERIES}: aggregate the query", series.len()))
+            QueryResult::Failed(format!("{} series, at most {MAX_SERIES}: aggregate the query", series.len()))
         }
-        Answer::Vector(series) => Found::values(series.into_iter().map(|(_, value)| value)),
-        Answer::Scalar(value) => Found::values([value]),
-        Answer::Failed(failure) => Found::Failed(crds::shortened(&failure.to_string(), MAX_WORDS_CHARS)),
+        Answer::Vector(series) => QueryResult::values(series.into_iter().map(|(_, value)| value)),
+        Answer::Scalar(value) => QueryResult::values([value]),
+        Answer::Failed(failure) => QueryResult::Failed(crds::shortened(&failure.to_string(), MAX_WORDS_CHARS)),
     }
 }
 
@@ -243,12 +243,12 @@ mod tests {
         let inquirer = inquirer(Some(beside));
         let queries = ["up".to_owned()];
         let ask = || inquirer.answers(&queries, 1_700_000_000_250, Duration::from_secs(5));
-        let Found::Failed(why) = ask().await.remove(0) else { unreachable!("the token is wrong") };
+        let QueryResult::Failed(why) = ask().await.remove(0) else { unreachable!("the token is wrong") };
         assert!(why.contains("HTTP 401"), "{why}");
         std::fs::write(&token_file, "secret\n").unwrap();
-        assert_eq!(ask().await, [Found::Values(vec!["0.5".to_owned(), "NaN".to_owned()])]);
+        assert_eq!(ask().await, [QueryResult::Values(vec!["0.5".to_owned(), "NaN".to_owned()])]);
         std::fs::remove_file(&token_file).unwrap();
-        let Found::Failed(why) = ask().await.remove(0) else { unreachable!("there is no token") };
+        let QueryResult::Failed(why) = ask().await.remove(0) else { unreachable!("there is no token") };
         assert!(why.starts_with("its agent can't ask: failed to read"), "{why}");
         std::fs::remove_dir_all(&folder).unwrap();
     }
@@ -257,13 +257,15 @@ mod tests {
     async fn semantics_27_without_a_prometheus_that_is_said_for_each_query() {
         let queries = ["a".to_owned(), "b".to_owned()];
         let answers = inquirer(None).answers(&queries, 0, Duration::from_secs(1)).await;
-        assert_eq!(answers, vec![Found::Failed("its agent has no --prometheus-url".to_owned()); 2]);
+        assert_eq!(answers, vec![QueryResult::Failed("its agent has no --prometheus-url".to_owned()); 2]);
     }
 
     #[test]
     fn more_series_than_the_hub_takes_are_no_answer() {
         let many = (0..=MAX_SERIES).map(|number| (Labels::from([("n".to_owned(), number.to_string())]), 1.0));
-        assert!(matches!(found(Answer::Vector(many.collect())), Found::Failed(why) if why.starts_with("1001 series")));
-        assert_eq!(found(Answer::Failed(Failure::Timeout)), Found::Failed("no answer in time".to_owned()));
+        assert!(
+            matches!(found(Answer::Vector(many.collect())), QueryResult::Failed(why) if why.starts_with("1001 series"))
+        );
+        assert_eq!(found(Answer::Failed(Failure::Timeout)), QueryResult::Failed("no answer in time".to_owned()));
     }
 }

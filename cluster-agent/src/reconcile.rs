@@ -37,14 +37,14 @@ use self::ladder::Answer;
 use self::manifests::kinds::Kinds;
 use self::manifests::rights::Rights;
 use self::manifests::store::Store;
-use self::said::Said;
+use self::said::ReportedRollouts;
 use self::workload::Workload;
 use crate::accept::fences::Fences;
 use crate::assignment::{Assignment, Target};
 use crate::cluster::{self, call};
 use crate::hub::outbox::Outbox;
 use crate::hub::resync::Resync;
-use crate::lease::Held;
+use crate::lease::LeaseWatch;
 use crate::logging::with_causes;
 use crate::metrics::Metrics;
 use crate::work::cache::Cache;
@@ -55,7 +55,7 @@ use crate::work::queue::Finish;
 const LOOKS: u32 = 3;
 
 /// The result of a look.
-enum Looked {
+enum LookResult {
     Done(Finish),
     Newer(Box<RolloutAssignment>),
 }
@@ -66,7 +66,7 @@ struct Live {
     /// The workload, if it exists.
     workload: Option<Workload>,
     /// The objects.
-    objects: manifests::Read,
+    objects: manifests::RolloutObjects,
 }
 
 /// The reason why a look did not end well. Each such look is tried again, with a waiting time that grows.
@@ -141,11 +141,11 @@ pub struct Reconciler {
     /// Takes the answers.
     pub outbox: Arc<Outbox>,
     /// Tells whether this pod holds the Lease: only the holder acts.
-    pub held: Held,
+    pub held: LeaseWatch,
     /// Asks for the hub's complete list.
     pub resync: Arc<Resync>,
     /// The rollouts whose present status this term of the Lease has told the hub.
-    pub said: Said,
+    pub said: ReportedRollouts,
     /// The deadlines that run.
     pub deadlines: Deadlines,
     /// The repairs of drift that were made lately.
@@ -187,13 +187,13 @@ impl Reconciler {
         let started = Instant::now();
         let mut result = self.look(known).await;
         for _ in 1..LOOKS {
-            let Ok(Looked::Newer(newer)) = &result else { break };
+            let Ok(LookResult::Newer(newer)) = &result else { break };
             let newer = newer.clone();
             result = self.look(&newer).await;
         }
         let result = match result {
-            Ok(Looked::Done(finish)) => Ok(finish),
-            Ok(Looked::Newer(_)) => Err(Error::Restless),
+            Ok(LookResult::Done(finish)) => Ok(finish),
+            Ok(LookResult::Newer(_)) => Err(Error::Restless),
             Err(error) => self.tell(known, error).await,
         };
         if matches!(result, Ok(Finish::Forget)) {
@@ -234,7 +234,7 @@ impl Reconciler {
 
     /// Takes one look at an assignment. The order matters (rule 15): first the workload, then the assignment from a
     /// quorum, then the mark, then the Lease. Whoever was overtaken after that fails on the workload's resourceVersion.
-    async fn look(&self, known: &RolloutAssignment) -> Result<Looked, Error> {
+    async fn look(&self, known: &RolloutAssignment) -> Result<LookResult, Error> {
         let mut live = Live::default();
         match &known.spec.workload {
             None if known.spec.intent == Intent::Withdraw => live.objects = self.read_record(&known.spec).await?,
@@ -252,10 +252,10 @@ impl Reconciler {
             if known.spec.intent == Intent::Withdraw && self.held.now() {
                 self.forget_objects(&known.spec.rollout.name, &live.objects).await;
             }
-            return Ok(Looked::Done(Finish::Forget));
+            return Ok(LookResult::Done(Finish::Forget));
         };
         if is_outdated(known, &current) {
-            return Ok(Looked::Newer(Box::new(current)));
+            return Ok(LookResult::Newer(Box::new(current)));
         }
         let mut assignment = Assignment::of(&current);
         assignment.overdue = self.deadlines.passed(&assignment);
@@ -270,7 +270,7 @@ impl Reconciler {
             Some(target) => Box::pin(self.step_images(&api, &assignment, current, (target, live.workload))).await,
             None => Box::pin(self.step_objects(&api, &assignment, current, live.objects)).await,
         };
-        finish.map(Looked::Done)
+        finish.map(LookResult::Done)
     }
 
     async fn withdraw(

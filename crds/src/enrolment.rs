@@ -1,4 +1,4 @@
-//! How a cluster joins the fleet: the messages of enrolment and renewal, and the objects through which both ends find
+//! The way of a cluster into the fleet: the messages of enrolment and renewal, and the objects through which both ends find
 //! each other.
 
 use serde::{Deserialize, Serialize};
@@ -52,10 +52,10 @@ pub struct Renew {
     pub request: String,
 }
 
-/// The answer to each of them.
+/// The answer to an enrolment or a renewal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate, PEM.
     pub certificate: String,
     /// The authorities that replicas' certificates may be of from now on, PEM.

@@ -26,20 +26,20 @@ pub struct Finding {
     /// Id of the inquiry.
     pub id: String,
     /// One answer for each query, in their order.
-    pub answers: Vec<Found>,
+    pub answers: Vec<QueryResult>,
 }
 
 /// The answer of a Prometheus to one query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "kind", content = "is")]
-pub enum Found {
+pub enum QueryResult {
     /// Values of the series, at most 1000, none at all included. As text, since JSON has neither "NaN" nor "inf".
     Values(Vec<String>),
     /// The reason why there is nothing that can be used, for people; at most 256 bytes.
     Failed(String),
 }
 
-impl Found {
+impl QueryResult {
     /// The answer with these values, as they came.
     pub fn values(values: impl IntoIterator<Item = f64>) -> Self {
         Self::Values(values.into_iter().map(|value| value.to_string()).collect())
@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn values_keep_what_json_has_no_word_for() {
-        let found = Found::values([0.1, f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e300]);
-        let read: Found = serde_json::from_str(&serde_json::to_string(&found).unwrap()).unwrap();
+        let found = QueryResult::values([0.1, f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e300]);
+        let read: QueryResult = serde_json::from_str(&serde_json::to_string(&found).unwrap()).unwrap();
         let values = read.read().unwrap();
         assert!(values[1].is_nan());
         assert_eq!((values[0], values[2], values[3], values[4]), (0.1, f64::INFINITY, f64::NEG_INFINITY, 1e300));
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn what_is_no_number_is_no_value() {
-        assert!(Found::Values(vec!["much".to_owned()]).read().unwrap_err().contains("much"));
-        assert_eq!(Found::Failed("no".to_owned()).read(), Err("no".to_owned()));
+        assert!(QueryResult::Values(vec!["much".to_owned()]).read().unwrap_err().contains("much"));
+        assert_eq!(QueryResult::Failed("no".to_owned()).read(), Err("no".to_owned()));
     }
 }

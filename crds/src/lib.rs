@@ -59,7 +59,7 @@ pub use enrolment::*;
 pub use fields::{AssignedFields, CLUSTER, FieldValue, FieldsPayload, Location, PathStep, Workload};
 pub use health_check::HealthCheckExpr;
 pub use history::{PastRun, RolloutHistory, RunOutcome};
-pub use inquiry::{Finding, Found, Inquiry};
+pub use inquiry::{Finding, Inquiry, QueryResult};
 pub use intorpercent::{IntOrPercent, ParsePercentError};
 pub use manifest::{
     AssignedManifests, FullPayload, Manifest, Manifests, ObjectRef, PatchOp, PatchOperation, PatchTarget,
@@ -67,7 +67,7 @@ pub use manifest::{
 pub use member::*;
 pub use names::*;
 pub use overrides::Override;
-pub use past::{DecisionRecord, Measured, PastLimits, RecordedEvent, Round, RunList, RunRecord, RunStory};
+pub use past::{DecisionRecord, MetricRound, PastLimits, RecordedEvent, Round, RunList, RunRecord, RunStory};
 pub use payload::{
     Content, IfMissing, Payload, Revision, WorkloadKind, WorkloadPayload, images_hash, short_sha256, spec_hash,
     trace_id,

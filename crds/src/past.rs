@@ -49,7 +49,7 @@ pub struct RecordedEvent {
     pub message: String,
 }
 
-/// A run and whose it was.
+/// A run and its rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RunRecord {
@@ -60,7 +60,7 @@ pub struct RunRecord {
     /// The run.
     #[serde(flatten)]
     pub run: PastRun,
-    /// The payload, for people: an image or an object a line, the first of many.
+    /// The payload, for people: one image or object in each line; a long list is cut.
     #[serde(default)]
     pub payload: Vec<String>,
     /// Number of members in the run's plan.
@@ -72,10 +72,10 @@ pub struct RunRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PastLimits {
-    /// The time up to which the oldest was let go; absent while all is kept.
+    /// The time up to which records were deleted; absent while all is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gone_until: Option<Time>,
-    /// The limit for which it was let go, for people.
+    /// The limit that caused the deletion, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gone_because: String,
     /// Files that the answering replica still fetches from the others: what is in them is missing here for now.
@@ -109,7 +109,7 @@ pub struct RunStory {
     pub trace_id: String,
     /// The decisions, in their order; the latest of very many.
     pub decisions: Vec<DecisionRecord>,
-    /// The measurements of its gates, in their order; some of very many.
+    /// The measurements of its gates, in their order; a sample if there are very many.
     pub rounds: Vec<Round>,
     /// The part of the past that is missing in the answer.
     #[serde(flatten)]
@@ -125,13 +125,13 @@ pub struct Round {
     /// The step, from 1.
     pub step: i64,
     /// The measurements, by name of the metric.
-    pub metrics: BTreeMap<String, Measured>,
+    pub metrics: BTreeMap<String, MetricRound>,
 }
 
 /// The measurements of one metric in a round, on one member or many.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Measured {
+pub struct MetricRound {
     /// True if the values are shares: 1 is 100 %.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_share: bool,
@@ -153,7 +153,7 @@ pub struct Measured {
     /// The value of the members that were not updated yet, where both are compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control: Option<f64>,
-    /// The values by member: of many those that failed, then the lowest.
+    /// The values by member: if there are many, those that failed and then those with the lowest values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<String, f64>,
 }

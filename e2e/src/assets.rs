@@ -12,6 +12,7 @@ mod version;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -41,6 +42,13 @@ impl Assets {
         let search = Search::start(programs)?;
         let chores = search.chores();
         search.finish(progress, 1, chores).await
+    }
+
+    /// True if the API server has `MutatingAdmissionPolicy` only as a beta that must be switched on: before 1.36.
+    pub fn has_beta_mutating_policies(&self) -> bool {
+        static IS_OLDER: OnceLock<bool> = OnceLock::new();
+        let server = Program::KubeApiserver;
+        *IS_OLDER.get_or_init(|| version::of(server, self.path(server)).is_ok_and(|found| found < (1, 36)))
     }
 
     /// Path of a program; of one that was not asked for, its name, which is then looked for on the `PATH`.

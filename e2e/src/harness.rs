@@ -93,7 +93,7 @@ pub async fn start_cluster(folder: &Path, name: &str, role: Role) -> Result<Cont
 
 /// A workload of a fleet, as sampled.
 #[derive(Clone, Copy, Debug)]
-pub struct Watched<'a> {
+pub struct WatchedWorkload<'a> {
     /// Kind of the workload.
     pub kind: WorkloadKind,
     /// Namespace of the workload.
@@ -105,19 +105,22 @@ pub struct Watched<'a> {
 }
 
 /// The Deployment of every member of a playground.
-pub const CHECKOUT: Watched<'static> =
-    Watched { kind: WorkloadKind::Deployment, namespace: "shop", name: "checkout", container: "app" };
+pub const CHECKOUT: WatchedWorkload<'static> =
+    WatchedWorkload { kind: WorkloadKind::Deployment, namespace: "shop", name: "checkout", container: "app" };
 /// The `StatefulSet` of every member of a playground.
-pub const LEDGER: Watched<'static> =
-    Watched { kind: WorkloadKind::StatefulSet, namespace: "shop", name: "ledger", container: "app" };
+pub const LEDGER: WatchedWorkload<'static> =
+    WatchedWorkload { kind: WorkloadKind::StatefulSet, namespace: "shop", name: "ledger", container: "app" };
 /// The `DaemonSet` of every member of a playground.
-pub const EDGE: Watched<'static> =
-    Watched { kind: WorkloadKind::DaemonSet, namespace: "shop", name: "edge", container: "app" };
+pub const EDGE: WatchedWorkload<'static> =
+    WatchedWorkload { kind: WorkloadKind::DaemonSet, namespace: "shop", name: "edge", container: "app" };
 
 /// The workload on each member, read from the members' own API servers at about the same time.
-pub async fn views(clients: &BTreeMap<String, Client>, watched: Watched<'_>) -> Result<BTreeMap<String, WorkloadView>> {
+pub async fn views(
+    clients: &BTreeMap<String, Client>,
+    watched: WatchedWorkload<'_>,
+) -> Result<BTreeMap<String, WorkloadView>> {
     let reads = clients.iter().map(|(member, client)| async move {
-        let Watched { kind, namespace, name, container } = watched;
+        let WatchedWorkload { kind, namespace, name, container } = watched;
         let view = cluster_client::workload(client, kind, namespace, name, container).await?;
         anyhow::Ok((member.clone(), view))
     });
@@ -162,7 +165,7 @@ const MAX_SAMPLES: usize = 40_000;
 
 impl Sampler {
     /// Starts sampling. A sample in which a member can't be read is left out.
-    pub fn start(clients: BTreeMap<String, Client>, watched: Watched<'static>) -> Self {
+    pub fn start(clients: BTreeMap<String, Client>, watched: WatchedWorkload<'static>) -> Self {
         let samples = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&samples);
         let task = tokio::spawn(async move {

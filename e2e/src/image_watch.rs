@@ -11,7 +11,7 @@ use kube::api::{ListParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::task::JoinHandle;
 
-use crate::harness::Watched;
+use crate::harness::WatchedWorkload;
 
 /// Asks the server to end the watch before the client's own deadline for a quiet connection; then it goes on.
 const WATCH_SECONDS: u32 = 15;
@@ -25,8 +25,8 @@ pub struct ImageWatch {
 
 impl ImageWatch {
     /// Sees the image of now, and from then on all.
-    pub async fn start(client: Client, watched: Watched<'_>) -> Result<Self> {
-        let Watched { kind, namespace, name, container } = watched;
+    pub async fn start(client: Client, watched: WatchedWorkload<'_>) -> Result<Self> {
+        let WatchedWorkload { kind, namespace, name, container } = watched;
         ensure!(kind == WorkloadKind::Deployment, "only a Deployment can be watched, not a {kind}");
         let api: Api<Deployment> = Api::namespaced(client, namespace);
         let only = format!("metadata.name={name}");

@@ -46,7 +46,7 @@ pub struct Node {
     _streaming: StreamingServer,
 }
 
-/// What every pod of a node has in common.
+/// The settings that all pods of a node share.
 struct Host {
     /// Name of the node.
     name: String,

@@ -49,7 +49,7 @@ const PANIC_PAUSE: Duration = Duration::from_secs(1);
 
 /// The message for all receivers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct AlertBatch {
     /// The alerts that last, and those that ended lately.
     pub alerts: Vec<Alert>,
     /// The address at which people find the dashboard.
@@ -60,7 +60,7 @@ pub struct Told {
 
 /// Tells Alertmanagers while this replica leads.
 pub(crate) async fn run(world: Arc<World>, secrets: Secrets, stop: CancellationToken) {
-    let (told, _) = watch::channel(Arc::new(Told::default()));
+    let (told, _) = watch::channel(Arc::new(AlertBatch::default()));
     let picture = Picture::default();
     let figures = world.metrics.alerts.clone();
     let teller = Teller { world, secrets, picture, told, listeners: Vec::new(), tasks: JoinSet::new() };
@@ -75,7 +75,7 @@ struct Teller {
     world: Arc<World>,
     secrets: Secrets,
     picture: Picture,
-    told: watch::Sender<Arc<Told>>,
+    told: watch::Sender<Arc<AlertBatch>>,
     /// Alertmanagers that are told, each by a task of its own.
     listeners: Vec<(ReceiverConfig, AbortHandle)>,
     tasks: JoinSet<()>,
@@ -152,7 +152,7 @@ impl Teller {
 
     fn tell(&self) {
         let settings = self.world.pictures.settings();
-        let told = Told {
+        let told = AlertBatch {
             alerts: self.picture.alerts(&self.world.pictures.incidents.alerts(), &settings.alerts.labels),
             external_url: settings.alerts.external_url.clone(),
             resend: settings.alerts.resend,

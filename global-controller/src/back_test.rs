@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crds::{BackTest, BackTestExample, BackTestedGate, Verdict, time_from_millis};
 use rollout_core::{Answer, Ask, Measurement, Millis, Rehearsal, Sample, SampleKey, Samples};
 
-use crate::measure::{Moments, Sources, Wanted, answers, plain, too_far_back, wanted};
+use crate::measure::{Moments, Sources, WantedQuery, answers, plain, too_far_back, wanted};
 
 /// Members of a gate that are asked about. Those of one question, and those of a large first wave.
 pub(crate) const MAX_MEMBERS: usize = 100;
@@ -86,7 +86,7 @@ async fn ask(sources: &Sources, gate: &Rehearsal, begin: Beginnings) -> Kept {
         let about = Moments::Each { first: at, step: begin.step, count: begin.count };
         let asks: Vec<(Ask, Result<(), String>)> = asks.into_iter().map(judged).collect();
         let fit = asks.iter().filter(|(_, fit)| fit.is_ok());
-        let wanted: Vec<Wanted<'_>> = fit.flat_map(|(ask, _)| wanted(ask, about)).collect();
+        let wanted: Vec<WantedQuery<'_>> = fit.flat_map(|(ask, _)| wanted(ask, about)).collect();
         let mut said = answers(sources, &wanted).await.into_iter();
         for (ask, fit) in asks {
             let said = said.by_ref().take(ask.queries.len());

@@ -47,7 +47,7 @@ pub(crate) struct Snapshot<'a> {
 }
 
 #[derive(Debug, Default)]
-struct Shown {
+struct Views {
     clusters: BTreeMap<String, ClusterView>,
     rollouts: BTreeMap<String, RolloutView>,
     leader: Option<Leader>,
@@ -58,7 +58,7 @@ pub(crate) struct Board {
     pictures: Arc<Pictures>,
     leadership: watch::Receiver<Leadership>,
     fleet: String,
-    shown: Mutex<Shown>,
+    shown: Mutex<Views>,
     updates: broadcast::Sender<Update>,
 }
 
@@ -100,7 +100,7 @@ impl Board {
     }
 
     /// All members with the ages of their heartbeats. Order of locks: what is shown, then presence.
-    fn aged(&self, shown: &Shown) -> Vec<ClusterView> {
+    fn aged(&self, shown: &Views) -> Vec<ClusterView> {
         let now = Instant::now();
         let presence = self.pictures.presence();
         shown.clusters.values().map(|cluster| cluster.aged(presence.age(&cluster.name, now))).collect()
@@ -154,7 +154,7 @@ impl Board {
         self.tell_leader();
     }
 
-    fn refresh_rollouts(&self, shown: &mut Shown, uids: &BTreeSet<String>, facts: &Map<MemberFacts>) {
+    fn refresh_rollouts(&self, shown: &mut Views, uids: &BTreeSet<String>, facts: &Map<MemberFacts>) {
         for uid in uids {
             let object = self.pictures.hub().rollout_by_uid(uid).cloned();
             let Some(object) = object else { continue };
@@ -168,16 +168,16 @@ impl Board {
         let gone: Vec<String> = shown.rollouts.keys().filter(|name| !present.contains(*name)).cloned().collect();
         for name in gone {
             shown.rollouts.remove(&name);
-            self.tell("rollout-removed", &Removed { name });
+            self.tell("rollout-removed", &Removal { name });
         }
     }
 
-    fn refresh_clusters(&self, shown: &mut Shown, names: &BTreeSet<String>, facts: &Map<MemberFacts>) {
+    fn refresh_clusters(&self, shown: &mut Views, names: &BTreeSet<String>, facts: &Map<MemberFacts>) {
         let now = Instant::now();
         for name in names {
             let Some(facts) = facts.get(name) else {
                 if shown.clusters.remove(name).is_some() {
-                    self.tell("cluster-removed", &Removed { name: name.clone() });
+                    self.tell("cluster-removed", &Removal { name: name.clone() });
                 }
                 continue;
             };
@@ -206,7 +206,7 @@ impl Board {
         self.tell("time", &Time { now: clock::now_millis(), leader: self.leader(), heartbeat_age_millis: ages });
     }
 
-    fn snapshot(&self, shown: &Shown) -> Update {
+    fn snapshot(&self, shown: &Views) -> Update {
         let clusters = self.aged(shown);
         let snapshot = Snapshot {
             now: clock::now_millis(),
@@ -225,13 +225,13 @@ impl Board {
         }
     }
 
-    fn shown(&self) -> MutexGuard<'_, Shown> {
+    fn shown(&self) -> MutexGuard<'_, Views> {
         self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[derive(Serialize)]
-struct Removed {
+struct Removal {
     name: String,
 }
 

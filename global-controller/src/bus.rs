@@ -150,17 +150,17 @@ impl Subscription {
         }
     }
 
-    fn take(&mut self, received: Result<Change, Missed>) {
+    fn take(&mut self, received: Result<Change, MissedNotices>) {
         match received {
             Ok(change) => self.dirty.add(change),
-            Err(Missed) => self.dirty.everything = true,
+            Err(MissedNotices) => self.dirty.everything = true,
         }
     }
 }
 
-struct Missed;
+struct MissedNotices;
 
-impl From<broadcast::error::RecvError> for Missed {
+impl From<broadcast::error::RecvError> for MissedNotices {
     fn from(_: broadcast::error::RecvError) -> Self {
         Self
     }

@@ -177,7 +177,7 @@ impl Config {
         self.login == LoginAt::Exposed && !self.login_required()
     }
 
-    /// The same, listening on `address` wherever the file says 0.0.0.0.
+    /// This configuration, listening on `address` wherever the file says 0.0.0.0.
     #[must_use]
     pub fn listening_on(mut self, address: Option<IpAddr>) -> Self {
         let Listen { agents, people, operations } = &mut self.listen;
@@ -322,7 +322,7 @@ struct File {
     log: Log,
 }
 
-/// Where people log in before they see the dashboard.
+/// The place where people log in before they see the dashboard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum LoginAt {
     /// At the controller, unless it listens on loopback, where only a port-forward leads.

@@ -36,7 +36,7 @@ pub(crate) enum Error {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Findings {
     /// The extent of the check.
-    pub checked: Checked,
+    pub checked: CheckExtent,
     /// Number of faults, those that are not listed included.
     pub found: usize,
     /// The first ones in order; empty when all is sound.
@@ -46,7 +46,7 @@ pub(crate) struct Findings {
 /// The extent of a check: how much was looked at.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Checked {
+pub(crate) struct CheckExtent {
     /// Rollouts whose state, and next decision, were linted.
     pub rollouts: usize,
     /// Keys of the store.
@@ -92,7 +92,7 @@ pub(crate) async fn check(world: &Arc<World>) -> Result<Findings, Error> {
     Ok(Findings { checked, found, faults })
 }
 
-async fn look(world: &Arc<World>) -> Result<(Checked, BTreeSet<Fault>), Error> {
+async fn look(world: &Arc<World>) -> Result<(CheckExtent, BTreeSet<Fault>), Error> {
     if !world.pictures.hub().is_complete() || !world.pictures.mirror().is_whole() {
         return Err(Error::Incomplete);
     }
@@ -101,7 +101,8 @@ async fn look(world: &Arc<World>) -> Result<(Checked, BTreeSet<Fault>), Error> {
     let (rollouts, mut faults) = tokio::task::spawn_blocking(move || lints::all(&pictures)).await?;
     let survey = read(world).await?;
     faults.extend(survey.faults());
-    let checked = Checked { rollouts, keys: survey.keys, unknown_keys: survey.unknown_keys, revision: survey.revision };
+    let checked =
+        CheckExtent { rollouts, keys: survey.keys, unknown_keys: survey.unknown_keys, revision: survey.revision };
     Ok((checked, faults))
 }
 

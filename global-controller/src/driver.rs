@@ -14,7 +14,7 @@ use std::time::Duration;
 use crds::{Fence as AssignmentFence, Revision};
 use federated_store::Fence;
 use kube::ResourceExt as _;
-use rollout_core::replay::Recorded;
+use rollout_core::replay::RecordedInputs;
 use rollout_core::{Decider, Decision, Inputs, Map, MemberFacts, Millis, News, is_recovering, lint_decision};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -65,8 +65,8 @@ async fn drive(world: &World, keeper: &EpochKeeper, fence: Fence) {
             None => driver.go_on(&mut changes).await,
         };
         match ended {
-            Ended::Fenced => return,
-            Ended::WentBack => world.pictures.judging_since.store(0, Ordering::Relaxed),
+            StopReason::Fenced => return,
+            StopReason::WentBack => world.pictures.judging_since.store(0, Ordering::Relaxed),
         }
     }
 }
@@ -96,7 +96,7 @@ enum Turn {
 }
 
 /// The reason why deciding ended.
-enum Ended {
+enum StopReason {
     /// Another leader has taken over.
     Fenced,
     /// The store is behind what others know: it needs a new epoch.
@@ -111,11 +111,11 @@ struct Driver<'a> {
     due: BTreeMap<String, Instant>,
     recorder: Recorder,
     /// The latest decision about each rollout, by uid.
-    decided: BTreeMap<String, Decided>,
+    decided: BTreeMap<String, LatestDecision>,
 }
 
 /// The part of a decision that the next one about the same rollout needs.
-struct Decided {
+struct LatestDecision {
     decider: Decider,
     inputs: Inputs,
     /// Revision of the store that it was taken on.
@@ -127,7 +127,7 @@ impl<'a> Driver<'a> {
         Self { world, fence, epoch, due: BTreeMap::new(), recorder: Recorder::default(), decided: BTreeMap::new() }
     }
 
-    async fn go_on(&mut self, changes: &mut Subscription) -> Ended {
+    async fn go_on(&mut self, changes: &mut Subscription) -> StopReason {
         self.world.pictures.judging_since.store(clock::now_millis(), Ordering::Relaxed);
         let mut dirty = BTreeSet::new();
         let mut resync_at = Instant::now();
@@ -136,7 +136,7 @@ impl<'a> Driver<'a> {
             // Each lock is released before the next is taken.
             let proven = self.world.pictures.mirror().proof.is_some();
             if proven || self.world.pictures.told_epoch(self.epoch).is_some() {
-                return Ended::WentBack;
+                return StopReason::WentBack;
             }
             let (mut members, mut looked_at) = (self.members().await, Instant::now());
             for uid in std::mem::take(&mut dirty) {
@@ -147,7 +147,7 @@ impl<'a> Driver<'a> {
                 match self.turn(&uid, &members).await {
                     Turn::Again => drop(dirty.insert(uid)),
                     Turn::Done => {}
-                    Turn::Fenced => return Ended::Fenced,
+                    Turn::Fenced => return StopReason::Fenced,
                 }
             }
         }
@@ -240,7 +240,7 @@ impl<'a> Driver<'a> {
     /// Keeps what the next decision's record builds on.
     fn remember(&mut self, before: Before, decision: &Decision, revision: u64) {
         let Some(recorded) = before.recorded else { return };
-        if matches!(recorded, Recorded::NotReplayable { .. }) {
+        if matches!(recorded, RecordedInputs::NotReplayable { .. }) {
             self.world.metrics.decisions_not_replayable.inc();
         }
         let generation = i64::try_from(revision).unwrap_or(i64::MAX);
@@ -294,10 +294,10 @@ impl<'a> Driver<'a> {
     /// Decides, and tells which invariants the decision breaks.
     fn decide_after(
         &self,
-        decided: Option<Decided>,
+        decided: Option<LatestDecision>,
         uid: &str,
         members: &Map<MemberFacts>,
-    ) -> (Before, Decision, Vec<String>, Decided) {
+    ) -> (Before, Decision, Vec<String>, LatestDecision) {
         let Look { state, header_revision, revision, inputs } = self.world.pictures.look(uid, members);
         let reported = decided
             .as_ref()
@@ -309,7 +309,7 @@ impl<'a> Driver<'a> {
         let broken = lint_decision(&state, &decision, &inputs);
         let recorded = self.recorder.record(&state, &decision, &inputs);
         let before = Before { state, header_revision, wanted: wanted_by(&inputs), now: inputs.now, recorded };
-        (before, decision, broken, Decided { decider, inputs, revision })
+        (before, decision, broken, LatestDecision { decider, inputs, revision })
     }
 }
 

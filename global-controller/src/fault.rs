@@ -40,7 +40,7 @@ impl Stage {
 
 /// The file, and the passages since it says what it says.
 #[derive(Debug)]
-struct Armed {
+struct FaultFile {
     file: PathBuf,
     passages: Mutex<Passages>,
 }
@@ -51,7 +51,7 @@ struct Passages {
     count: u32,
 }
 
-static ARMED: OnceLock<Option<Armed>> = OnceLock::new();
+static ARMED: OnceLock<Option<FaultFile>> = OnceLock::new();
 
 /// Reads the environment. What is not armed at the start of the process never is.
 pub(crate) fn arm() {
@@ -61,7 +61,7 @@ pub(crate) fn arm() {
         tracing::warn!(%file, "{VARIABLE} is set, which is for tests only: this process kills itself as that file says");
     }
     // The variable doesn't change while the process runs: a second call would say the same.
-    let _ = ARMED.set(file.map(|file| Armed { file, passages: Mutex::default() }));
+    let _ = ARMED.set(file.map(|file| FaultFile { file, passages: Mutex::default() }));
 }
 
 /// Notes that this process passes `stage`. It does not return if it is to die here.
@@ -92,7 +92,7 @@ fn parse_skew(text: &str, id: &str) -> Option<i64> {
     (named == id).then(|| millis.parse().ok())?
 }
 
-impl Armed {
+impl FaultFile {
     fn is_due(&self, stage: Stage) -> bool {
         let Ok(text) = std::fs::read_to_string(&self.file) else { return false };
         let Some((wanted, passage)) = parse(&text) else {
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn passages_are_counted_from_when_the_file_says_so() {
         let folder = tempfile::tempdir().unwrap();
-        let armed = Armed { file: folder.path().join("fault"), passages: Mutex::default() };
+        let armed = FaultFile { file: folder.path().join("fault"), passages: Mutex::default() };
         assert!(!armed.is_due(Stage::Act), "there is no file");
         std::fs::write(&armed.file, "act:2").unwrap();
         let due: Vec<bool> =

@@ -25,10 +25,10 @@ use axum::http::StatusCode;
 use crate::pictures::Pictures;
 
 /// The refusal of a person's request: the status, and the reason.
-type Refused = (StatusCode, String);
+type ErrorAnswer = (StatusCode, String);
 
 /// The uid of the rollout of this name on the hub.
-fn uid_of(pictures: &Pictures, name: &str) -> Result<String, Refused> {
+fn uid_of(pictures: &Pictures, name: &str) -> Result<String, ErrorAnswer> {
     let uid = pictures.hub().rollout(name).and_then(|object| object.metadata.uid.clone());
     uid.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no rollout '{name}'")))
 }

@@ -36,16 +36,16 @@ pub(crate) struct HubCache {
     /// Uids of rollouts whose end was watched, the finalizer's included, and when that was.
     ended: BTreeMap<String, Instant>,
     actions: Actions,
-    rollouts_heard: Heard,
-    members_heard: Heard,
-    actions_heard: Heard,
+    rollouts_heard: ContactTimes,
+    members_heard: ContactTimes,
+    actions_heard: ContactTimes,
     /// The time at which this replica last began to lead.
     term_began: Option<Instant>,
 }
 
 /// The times at which the hub's objects of one kind were heard of.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ContactTimes {
     /// The time at which the kind was last listed.
     listed: Option<Instant>,
     /// The time at which the kind's list or watch last gave any sign of life.
@@ -53,7 +53,7 @@ pub(crate) struct Heard {
 }
 
 impl HubCache {
-    fn heard(&self) -> [Heard; 3] {
+    fn heard(&self) -> [ContactTimes; 3] {
         [self.rollouts_heard, self.members_heard, self.actions_heard]
     }
 
@@ -133,7 +133,7 @@ impl HubCache {
     /// names.
     pub fn fill(&mut self, rollouts: Vec<crds::ClusterScopeRollout>, members: &[String]) -> Vec<Change> {
         let now = Instant::now();
-        let heard = Heard { listed: Some(now), at: Some(now) };
+        let heard = ContactTimes { listed: Some(now), at: Some(now) };
         (self.rollouts_heard, self.members_heard, self.actions_heard) = (heard, heard, heard);
         for name in members {
             self.add_member(name);
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     fn heard_at(listed: Instant, at: Instant) -> HubCache {
-        let heard = Heard { listed: Some(listed), at: Some(at) };
+        let heard = ContactTimes { listed: Some(listed), at: Some(at) };
         HubCache { rollouts_heard: heard, members_heard: heard, actions_heard: heard, ..HubCache::default() }
     }
 
@@ -200,9 +200,9 @@ mod tests {
         cache.begin_term(at(10));
         assert!(!cache.is_fresh(at(10)), "what the watch said before may be old news");
         cache.rollouts_heard.listed = Some(at(11));
-        cache.members_heard = Heard { listed: Some(at(11)), at: Some(at(11)) };
+        cache.members_heard = ContactTimes { listed: Some(at(11)), at: Some(at(11)) };
         assert!(!cache.is_fresh(at(11)), "an abort may be on the list that is missing");
-        cache.actions_heard = Heard { listed: Some(at(11)), at: Some(at(11)) };
+        cache.actions_heard = ContactTimes { listed: Some(at(11)), at: Some(at(11)) };
         assert!(cache.is_fresh(at(12)));
     }
 }

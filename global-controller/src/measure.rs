@@ -26,6 +26,6 @@ mod sources;
 pub use figures::Figures;
 pub(crate) use inquiries::Inquiries;
 pub use prometheus_asker::{Answer, Failure, Labels, Moments};
-pub use questions::{Wanted, answers};
+pub use questions::{WantedQuery, answers};
 pub(crate) use rounds::{plain, run as measure, too_far_back, wanted};
 pub use sources::Sources;

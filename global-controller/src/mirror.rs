@@ -22,7 +22,7 @@ use crate::records::{
 
 /// A rollout's records.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Stored {
+pub(crate) struct StoredRollout {
     /// The state that core decides on.
     pub state: RolloutState,
     /// Revision of the header: the condition under which the next decision may be written.
@@ -76,7 +76,7 @@ pub(crate) struct Mirror {
     /// The assignments that members have uploaded, by the rollout's uid and by member.
     uploads: BTreeMap<String, Map<RolloutAssignment>>,
     /// Rollouts by uid.
-    rollouts: BTreeMap<String, Stored>,
+    rollouts: BTreeMap<String, StoredRollout>,
     /// Assignments, by member and by the rollout's name.
     assignments: BTreeMap<String, BTreeMap<String, RolloutAssignment>>,
     /// Assignments of objects on the hub, as (member, rollout's name).
@@ -106,7 +106,7 @@ impl Mirror {
     }
 
     /// A rollout's records.
-    pub fn rollout(&self, uid: &str) -> Option<&Stored> {
+    pub fn rollout(&self, uid: &str) -> Option<&StoredRollout> {
         self.rollouts.get(uid)
     }
 
@@ -345,7 +345,7 @@ impl Mirror {
             return rollout(uid);
         };
         let Some(record) = read::<HeaderRecord>(key, value) else { return Vec::new() };
-        let stored = self.rollouts.entry(uid.to_owned()).or_insert_with(|| Stored {
+        let stored = self.rollouts.entry(uid.to_owned()).or_insert_with(|| StoredRollout {
             state: RolloutState::new(&record.header.name, &record.header.uid),
             header_revision: revision,
         });

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crds::{DecisionRecord, Fence, RecordedEvent};
 use federated_store::Op;
 use mutual_tls::{Peer, Role};
-use rollout_core::replay::Recorded;
+use rollout_core::replay::RecordedInputs;
 use rollout_core::{Campaign, Command, Decision, Event, Header, Millis, RolloutState, Run};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -186,7 +186,7 @@ pub(crate) struct Replayable {
     pub digest: String,
     /// The inputs that the decision was taken on; none of versions that didn't record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replay: Option<Recorded>,
+    pub replay: Option<RecordedInputs>,
 }
 
 /// The record of a decision that a replica took.

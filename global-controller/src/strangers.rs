@@ -26,7 +26,7 @@ pub fn read_query(input: &[u8]) {
     }
 }
 
-/// What a member's agent sends.
+/// Reads what a member's agent sends.
 pub fn read_member(input: &[u8]) {
     for report in serde_json::from_slice::<Reports>(input).into_iter().flat_map(|all| all.reports) {
         let _ = reports::check(&report);

@@ -5,14 +5,14 @@
 use std::sync::Arc;
 
 use crds::{Fence, GateMode, Outcome, RolloutAssignmentStatus, WorkloadObservation};
-use rollout_core::replay::{Recorded, digest};
+use rollout_core::replay::{RecordedInputs, digest};
 use rollout_core::{
-    Claims, Decision, Desired, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, Reachability,
+    Claims, Decision, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, Reachability,
     RolloutState, Samples, decide, validate,
 };
 use serde_json::json;
 
-use crate::decisions_command::Taken;
+use crate::decisions_command::RolloutDecision;
 use crate::driver::Recorder;
 use crate::records::{Replayable, record_of};
 
@@ -50,7 +50,7 @@ impl Story {
             state: RolloutState::new("checkout", "u"),
             inputs: Inputs {
                 now: 1_767_225_600_000,
-                desired: Desired::Present { rollout },
+                desired: DesiredState::Present { rollout },
                 members: names.into_iter().map(|name| (name, facts.clone())).collect(),
                 assignments: Map::new(),
                 reports: Map::new(),
@@ -70,13 +70,13 @@ impl Story {
     }
 
     /// The next decision, as it is recorded; none if there is nothing to decide.
-    pub fn decide(&mut self) -> Option<Taken> {
+    pub fn decide(&mut self) -> Option<RolloutDecision> {
         self.inputs.now += 1000;
         let decision = decide(&self.state, &self.inputs);
         let recorded = self.recorder.record(&self.state, &decision, &self.inputs)?;
         self.revision += 1;
         let fence = Fence { epoch: 1, generation: self.revision };
-        let taken = Taken { uid: "u".to_owned(), record: self.record(&decision, &recorded) };
+        let taken = RolloutDecision { uid: "u".to_owned(), record: self.record(&decision, &recorded) };
         self.recorder.committed(recorded, &decision, fence);
         self.commit(decision, fence);
         Some(taken)
@@ -106,7 +106,7 @@ impl Story {
     }
 
     /// Decides until there is nothing to decide, while all do as they are told.
-    pub fn run(&mut self) -> Vec<Taken> {
+    pub fn run(&mut self) -> Vec<RolloutDecision> {
         let mut taken = Vec::new();
         while let Some(one) = self.decide() {
             taken.push(one);
@@ -115,7 +115,7 @@ impl Story {
         taken
     }
 
-    fn record(&self, decision: &Decision, recorded: &Recorded) -> Replayable {
+    fn record(&self, decision: &Decision, recorded: &RecordedInputs) -> Replayable {
         let decision_record = record_of(decision, self.inputs.now, ("controller-1", 1));
         Replayable {
             decision: decision_record,

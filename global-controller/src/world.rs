@@ -8,7 +8,7 @@ use std::time::Duration;
 use federated_store::{ReadError, Store};
 use tokio::sync::watch;
 
-use crate::act::objects::Kept;
+use crate::act::objects::PayloadCache;
 use crate::budgets::Budgets;
 use crate::config::Settings;
 use crate::incidents::Incidents;
@@ -49,7 +49,7 @@ pub(crate) struct World {
     /// Events that wait for the hub.
     pub events: Queue,
     /// Whole objects that were sent lately.
-    pub kept: Kept,
+    pub kept: PayloadCache,
 }
 
 impl World {
@@ -76,7 +76,7 @@ impl World {
             clock_off: watch::Sender::new(false),
             budgets: Budgets::default(),
             events,
-            kept: Kept::default(),
+            kept: PayloadCache::default(),
         }
     }
 

@@ -10,7 +10,7 @@ use e2e::alertmanager::{ActiveAlert, Alertmanager, Setup};
 use e2e::assets::{Assets, Program};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::progress::Progress;
-use global_controller::alerts::{Figures, Receiver, Told};
+use global_controller::alerts::{AlertBatch, Figures, Receiver};
 use global_controller::remote::Secrets;
 use global_controller::{Credentials, Headers, ReceiverConfig, Server, ServerTls};
 use rollout_core::{Alert, AlertKind};
@@ -55,8 +55,8 @@ fn alert(rollout: &str, since: i64, until: Option<i64>) -> Alert {
     }
 }
 
-fn told(alerts: Vec<Alert>) -> Arc<Told> {
-    Arc::new(Told { alerts, external_url: Some("http://rollouts.example.com".to_owned()), resend: RESEND })
+fn told(alerts: Vec<Alert>) -> Arc<AlertBatch> {
+    Arc::new(AlertBatch { alerts, external_url: Some("http://rollouts.example.com".to_owned()), resend: RESEND })
 }
 
 async fn until_rollouts(alertmanager: &Alertmanager, wanted: &[&str]) -> Vec<ActiveAlert> {

@@ -18,7 +18,7 @@ const KEY: &str = "fences.json";
 
 /// The marks as they were read; writing them back fails when somebody else wrote in between.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct StoredMarks {
     /// The marks; `None` when they were lost or never existed.
     pub marks: Option<Marks>,
     object: Option<ConfigMap>,
@@ -37,18 +37,18 @@ impl Fences {
     }
 
     /// Reads the marks from a quorum.
-    pub async fn read(&self) -> Result<Loaded, Error> {
+    pub async fn read(&self) -> Result<StoredMarks, Error> {
         let object = call("read the fences", self.api.get_opt(FENCES)).await?;
         let text = object.as_ref().and_then(|object| object.data.as_ref()?.get(KEY));
         let marks = text.and_then(|text| {
             // Damaged marks are lost marks: a complete list of the hub begins them anew.
             serde_json::from_str(text).inspect_err(|error| tracing::error!(%error, "the fences are damaged")).ok()
         });
-        Ok(Loaded { marks, object })
+        Ok(StoredMarks { marks, object })
     }
 
     /// Writes the marks over what was `loaded`. A conflict means: read again.
-    pub async fn write(&self, loaded: Loaded, marks: &Marks) -> Result<(), Error> {
+    pub async fn write(&self, loaded: StoredMarks, marks: &Marks) -> Result<(), Error> {
         // Marks are strings and numbers: writing them to memory can't fail.
         let text = serde_json::to_string(marks).unwrap_or_default();
         let parameters = PostParams { field_manager: Some(AGENT_MANAGER.to_owned()), ..PostParams::default() };

@@ -15,9 +15,9 @@ use mutual_tls::{Peer, Role};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Accepted, Acceptor, Error, Source};
+use super::{Acceptance, Acceptor, Error, Source};
 use crate::hub::outbox::Outbox;
-use crate::lease::Held;
+use crate::lease::LeaseWatch;
 
 /// The largest body of a request. A rendered payload is at most 192 KiB; the rest of an assignment is small.
 const MAX_BODY_BYTES: usize = 256 * 1024;
@@ -31,12 +31,12 @@ type Answer = (StatusCode, String);
 struct Webhook {
     acceptor: Arc<Acceptor>,
     outbox: Arc<Outbox>,
-    held: Held,
+    held: LeaseWatch,
     permits: Semaphore,
 }
 
 /// The routes. `held` tells whether this pod is the one that reports.
-pub fn router(acceptor: Arc<Acceptor>, outbox: Arc<Outbox>, held: Held) -> Router {
+pub fn router(acceptor: Arc<Acceptor>, outbox: Arc<Outbox>, held: LeaseWatch) -> Router {
     let webhook = Arc::new(Webhook { acceptor, outbox, held, permits: Semaphore::new(MAX_REQUESTS) });
     Router::new()
         .route("/reconcile", post(reconcile))
@@ -84,15 +84,15 @@ async fn reconcile(State(webhook): State<Arc<Webhook>>, request: Request) -> Ans
 }
 
 impl Webhook {
-    fn answer(&self, accepted: Accepted) -> Answer {
+    fn answer(&self, accepted: Acceptance) -> Answer {
         match accepted {
-            Accepted::Written | Accepted::Unchanged => (StatusCode::OK, "taken".to_owned()),
-            Accepted::Gone(report) if self.held.now() => {
+            Acceptance::Written | Acceptance::Unchanged => (StatusCode::OK, "taken".to_owned()),
+            Acceptance::Gone(report) if self.held.now() => {
                 self.outbox.put(*report);
                 (StatusCode::OK, "there was nothing to withdraw".to_owned())
             }
             // Only the holder reports. It hears the same on its stream.
-            Accepted::Gone(_) => (
+            Acceptance::Gone(_) => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "there is nothing to withdraw, and this pod does not report".to_owned(),
             ),

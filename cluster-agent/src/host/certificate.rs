@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crds::{AUTHORITIES_KEY, ENROLMENT_AUDIENCE, Enrol, HOSTS_ACCOUNT, HOSTS_NAMESPACE, Issued, JOIN_CONFIG_MAP};
+use crds::{
+    AUTHORITIES_KEY, ENROLMENT_AUDIENCE, Enrol, HOSTS_ACCOUNT, HOSTS_NAMESPACE, IssuedCertificate, JOIN_CONFIG_MAP,
+};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use kube::api::PostParams;
 use kube::{Api, Client};
-use mutual_tls::{AuthorityError, Credentials, Identity, Role, Trusted};
+use mutual_tls::{AuthorityError, Credentials, Identity, Role, TrustedAuthorities};
 
 use super::HostSettings;
 use crate::cluster::{self, call};
@@ -107,9 +109,9 @@ async fn ask(settings: &HostSettings, hub: &Client) -> Result<Credentials, Error
     let key = mutual_tls::new_key()?;
     let request = mutual_tls::request(&key, &settings.care.identity)?;
     let stranger = mutual_tls::stranger(authorities.as_bytes(), settings.proxy.as_deref())?;
-    let issued: Issued =
+    let issued: IssuedCertificate =
         Hub::new(stranger, settings.hub.clone()).ask("/v1/enrol-host", &Enrol { token, request }).await?;
-    let trusted = Trusted { replicas: issued.authorities.as_bytes(), members: &[] };
+    let trusted = TrustedAuthorities { replicas: issued.authorities.as_bytes(), members: &[] };
     let credentials = Credentials::with_trusted(trusted, issued.certificate.as_bytes(), key.as_bytes())?;
     tracing::info!("the controllers have signed the certificate of this host");
     Ok(credentials)

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::telling::Telling;
-use super::{HostSettings, Wanted};
+use super::{AccessResult, HostSettings};
 use crate::caretaker::{self, Caretaker};
 use crate::cluster::{self, call};
 use crate::definition;
@@ -39,7 +39,7 @@ pub(super) struct Surroundings {
 /// One member, and the access to it as it is at the moment; none: it is to be let go of.
 pub(super) struct Charge {
     pub member: String,
-    pub wanted: watch::Receiver<Option<Wanted>>,
+    pub wanted: watch::Receiver<Option<AccessResult>>,
     pub around: Arc<Surroundings>,
 }
 
@@ -85,7 +85,7 @@ impl Charge {
 /// Looks after a member until `stop` fires, or something fails; answers what, for people.
 async fn look_after(
     member: &str,
-    access: Wanted,
+    access: AccessResult,
     around: &Surroundings,
     telling: &mut Telling,
     stop: &CancellationToken,

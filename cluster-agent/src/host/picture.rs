@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::{Access, Wanted};
+use super::{Access, AccessResult};
 use crate::logging::with_causes;
 
 /// The time after which the API server ends each watch, in seconds. A dead watch is noticed 5 s later.
@@ -74,7 +74,7 @@ impl Picture {
     }
 
     /// The access that a Secret gives; else, for people, why it gives none.
-    pub(super) fn access(&self, KubeconfigSecret { name, key }: &KubeconfigSecret) -> Wanted {
+    pub(super) fn access(&self, KubeconfigSecret { name, key }: &KubeconfigSecret) -> AccessResult {
         let place = format!("Secret '{name}' in namespace {HOSTS_NAMESPACE}");
         let secret = self.secrets.get(&ObjectRef::new(name).within(HOSTS_NAMESPACE));
         let secret = secret.ok_or_else(|| {

@@ -103,14 +103,14 @@ impl Outbox {
                 Err(error) if error.is_refusal() && reports.reports.len() > 1 => limit = 1,
                 Err(error) if error.is_refusal() => {
                     line.in_scope(|| {
-                        tracing::error!(error = with_causes(&error), "the hub refused a report, dropped it")
+                        tracing::error!(error = with_causes(&error), "the hub refused a report, dropped it");
                     });
                     self.settle(&reports.reports, "refused");
                 }
                 Err(error) => {
                     self.metrics.report("failed", reports.reports.len());
                     line.in_scope(|| {
-                        tracing::warn!(error = with_causes(&error), "failed to send reports, trying again")
+                        tracing::warn!(error = with_causes(&error), "failed to send reports, trying again");
                     });
                     tokio::time::sleep(backoff.next(chance())).await;
                 }

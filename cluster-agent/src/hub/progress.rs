@@ -13,7 +13,7 @@ const AGAIN: Duration = Duration::from_secs(30);
 
 /// The result of taking in an assignment of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum IntakeResult {
     /// The assignment is taken in, or it is older than what is known, or somebody else's: it does not have to come
     /// again.
     Settled,
@@ -44,12 +44,12 @@ impl Progress {
     }
 
     /// Notes that an assignment came.
-    pub(super) fn note(&mut self, fence: Fence, taken: Taken, now: Instant) {
+    pub(super) fn note(&mut self, fence: Fence, taken: IntakeResult, now: Instant) {
         if self.source == Source::List {
             self.highest = self.highest.max(fence);
-            self.is_marked &= taken != Taken::NoRoom;
+            self.is_marked &= taken != IntakeResult::NoRoom;
         }
-        if taken != Taken::Settled {
+        if taken != IntakeResult::Settled {
             self.again.get_or_insert(now + AGAIN);
         }
     }
@@ -91,24 +91,24 @@ mod tests {
         let (mut progress, now) = (Progress::new(), Instant::now());
         assert_eq!((progress.source(), progress.highest()), (Source::List, Fence::default()));
         for generation in [3, 9, 5] {
-            progress.note(fence(generation), Taken::Settled, now);
+            progress.note(fence(generation), IntakeResult::Settled, now);
         }
         progress.synced(now);
-        progress.note(fence(12), Taken::Settled, now);
+        progress.note(fence(12), IntakeResult::Settled, now);
         assert_eq!((progress.source(), progress.highest(), progress.again()), (Source::Stream, fence(9), None));
     }
 
     #[test]
     fn an_assignment_without_mark_is_not_shut_out_by_the_others_of_its_list() {
         let (mut progress, now) = (Progress::new(), Instant::now());
-        progress.note(fence(3), Taken::NoRoom, now);
-        progress.note(fence(9), Taken::Settled, now);
+        progress.note(fence(3), IntakeResult::NoRoom, now);
+        progress.note(fence(9), IntakeResult::Settled, now);
         assert_eq!(progress.highest(), Fence::default());
     }
 
     #[test]
     fn what_is_refused_comes_again_half_a_minute_after_the_first_one() {
-        for taken in [Taken::Refused, Taken::NoRoom] {
+        for taken in [IntakeResult::Refused, IntakeResult::NoRoom] {
             let (mut progress, now) = (Progress::new(), Instant::now());
             progress.synced(now);
             progress.note(fence(3), taken, now);
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn a_list_is_taken_in_to_its_end_however_long_it_takes() {
         let (mut progress, now) = (Progress::new(), Instant::now());
-        progress.note(fence(3), Taken::Refused, now);
+        progress.note(fence(3), IntakeResult::Refused, now);
         assert_eq!((progress.is_synced(), progress.again()), (false, None));
         progress.synced(now + AGAIN * 2);
         assert_eq!((progress.is_synced(), progress.again()), (true, Some(now + AGAIN * 3)));

@@ -10,12 +10,12 @@ use tokio::sync::Notify;
 
 use super::lines::{Lines, TooLong};
 use super::outbox::Outbox;
-use super::progress::{Progress, Taken};
+use super::progress::{IntakeResult, Progress};
 use super::resync::Resync;
 use super::{DEADLINE, Hub, refused, upload};
-use crate::accept::{self, Accepted, Acceptor, Source, direct};
+use crate::accept::{self, Acceptance, Acceptor, Source, direct};
 use crate::logging::with_causes;
-use crate::metrics::{Counted, Metrics};
+use crate::metrics::{GaugeGuard, Metrics};
 use crate::prometheus::Inquirer;
 use crate::retry::{self, Backoff, chance};
 use crate::work::cache::Cache;
@@ -93,7 +93,7 @@ impl Stream {
         self.resync.begin();
         let mut response = self.open(index).await?;
         self.hub.prefer(index);
-        let _open = Counted::new(&self.metrics.stream_connected);
+        let _open = GaugeGuard::new(&self.metrics.stream_connected);
         tracing::info!(url = %response.url(), "the stream of assignments is open");
         let mut lines = Lines::default();
         let mut progress = Progress::new();
@@ -141,18 +141,20 @@ impl Stream {
 
     /// Takes one assignment in. What the agent or its API server refuses as such is passed over; anything else ends the
     /// stream, and the next one begins with the complete list.
-    async fn assign(&self, assignment: &RolloutAssignment, source: Source) -> Result<Taken, Error> {
+    async fn assign(&self, assignment: &RolloutAssignment, source: Source) -> Result<IntakeResult, Error> {
         let (error, taken) = match self.acceptor.accept(assignment, source).await {
-            Ok(Accepted::Written | Accepted::Unchanged) => return Ok(Taken::Settled),
-            Ok(Accepted::Gone(report)) => {
+            Ok(Acceptance::Written | Acceptance::Unchanged) => return Ok(IntakeResult::Settled),
+            Ok(Acceptance::Gone(report)) => {
                 self.outbox.put(*report);
-                return Ok(Taken::Settled);
+                return Ok(IntakeResult::Settled);
             }
-            Err(error @ (accept::Error::Foreign { .. } | accept::Error::Stale { .. })) => (error, Taken::Settled),
-            Err(error @ accept::Error::Full(_)) => (error, Taken::NoRoom),
+            Err(error @ (accept::Error::Foreign { .. } | accept::Error::Stale { .. })) => {
+                (error, IntakeResult::Settled)
+            }
+            Err(error @ accept::Error::Full(_)) => (error, IntakeResult::NoRoom),
             Err(accept::Error::Refused { message }) => {
                 self.outbox.put(direct(assignment, Outcome::Refused, &message, Timestamp::now()));
-                (accept::Error::Refused { message }, Taken::Refused)
+                (accept::Error::Refused { message }, IntakeResult::Refused)
             }
             Err(error) => return Err(error.into()),
         };

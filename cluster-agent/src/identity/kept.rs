@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use crds::{AGENT_MANAGER, AUTHORITIES_KEY, Issued};
+use crds::{AGENT_MANAGER, AUTHORITIES_KEY, IssuedCertificate};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use kube::api::PostParams;
-use mutual_tls::{Credentials, Trusted};
+use mutual_tls::{Credentials, TrustedAuthorities};
 
 use super::Error;
 use crate::cluster::call;
@@ -51,9 +51,9 @@ pub(super) enum Step<'a> {
 
 /// The Secret as it was read; writing it back fails when somebody else wrote in between.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Kept(Option<Secret>);
+pub(super) struct CertificateSecret(Option<Secret>);
 
-impl Kept {
+impl CertificateSecret {
     pub async fn read(secrets: &Api<Secret>) -> Result<Self, Error> {
         Ok(Self(call("read the certificate", secrets.get_opt(NAME)).await?))
     }
@@ -67,7 +67,7 @@ impl Kept {
     pub fn credentials(&self) -> Result<Option<Credentials>, Error> {
         let (Some(certificate), Some(key)) = (self.text(CERTIFICATE), self.text(KEY)) else { return Ok(None) };
         let replicas = self.text(AUTHORITIES_KEY).unwrap_or_default();
-        let trusted = Trusted { replicas: replicas.as_bytes(), members: &[] };
+        let trusted = TrustedAuthorities { replicas: replicas.as_bytes(), members: &[] };
         Ok(Some(Credentials::with_trusted(trusted, certificate.as_bytes(), key.as_bytes())?))
     }
 
@@ -97,10 +97,10 @@ impl Kept {
     pub async fn with_certificate(
         self,
         secrets: &Api<Secret>,
-        issued: &Issued,
+        issued: &IssuedCertificate,
         token: Option<&Token>,
     ) -> Result<Self, Error> {
-        let Issued { certificate, authorities } = issued;
+        let IssuedCertificate { certificate, authorities } = issued;
         self.write(secrets, |data| {
             if let Some(key) = data.remove(NEXT_KEY) {
                 data.insert(KEY.to_owned(), key);
@@ -153,14 +153,14 @@ mod tests {
     }
 
     /// A Secret with a certificate for an hour, which the token "a" has brought.
-    fn enrolled(now: SystemTime) -> Kept {
+    fn enrolled(now: SystemTime) -> CertificateSecret {
         let authority = Authority::new(Role::Member, now, HOUR).unwrap();
         let key = mutual_tls::new_key().unwrap();
         let request = Request::parse(&mutual_tls::request(&key, "east").unwrap()).unwrap();
         let certificate = authority.sign(&request, &Peer::new(Role::Member, "east"), now, HOUR).unwrap();
         let data = [(KEY, key), (CERTIFICATE, certificate), (TOKEN, "a".to_owned())];
         let data = data.map(|(name, text)| (name.to_owned(), bytes(text))).into();
-        Kept(Some(Secret { data: Some(data), ..Secret::default() }))
+        CertificateSecret(Some(Secret { data: Some(data), ..Secret::default() }))
     }
 
     #[test]
@@ -176,8 +176,8 @@ mod tests {
         let now = SystemTime::now();
         let (kept, new) = (enrolled(now), token("b"));
         assert_eq!(kept.step(Some(&new), now), Step::Enrol(&new));
-        assert_eq!(Kept::default().step(Some(&new), now), Step::Enrol(&new));
-        assert_eq!(Kept::default().step(None, now), Step::Expired);
+        assert_eq!(CertificateSecret::default().step(Some(&new), now), Step::Enrol(&new));
+        assert_eq!(CertificateSecret::default().step(None, now), Step::Expired);
         assert_eq!(kept.step(None, now), Step::Keep, "the Secret of the enrolment may be deleted");
     }
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Credentials, Inventory, InventorySettings, Keeper, Listing, SecretData, all};
 use crate::agent::{self, listen};
-use crate::caretaker::Ended;
+use crate::caretaker::PartFailure;
 use crate::cluster::{self, Error, call};
 use crate::logging::with_causes;
 use crate::metrics::Metrics;
@@ -38,7 +38,7 @@ pub async fn run(settings: InventorySettings, stop: CancellationToken) -> Result
     let operations = listen(settings.operations).await?;
     let (vitals, metrics) = (Arc::<Vitals>::default(), Arc::<Metrics>::default());
     let mut parts: JoinSet<&'static str> = JoinSet::new();
-    parts.spawn(operations::serve(operations, Arc::new(Probed(Arc::clone(&vitals))), metrics, stop.clone()));
+    parts.spawn(operations::serve(operations, Arc::new(InventoryProbes(Arc::clone(&vitals))), metrics, stop.clone()));
     for inventory in all().into_iter().filter(|one| settings.from.iter().any(|name| name == one.name())) {
         tracing::info!(inventory = inventory.name(), "follows an inventory");
         let places = match settings.namespaces.as_slice() {
@@ -58,12 +58,12 @@ pub async fn run(settings: InventorySettings, stop: CancellationToken) -> Result
     if stop.is_cancelled() {
         return Ok(());
     }
-    Err(Ended(ended.and_then(Result::ok).unwrap_or("a part that panicked")).into())
+    Err(PartFailure(ended.and_then(Result::ok).unwrap_or("a part that panicked")).into())
 }
 
-struct Probed(Arc<Vitals>);
+struct InventoryProbes(Arc<Vitals>);
 
-impl Probes for Probed {
+impl Probes for InventoryProbes {
     fn is_alive(&self) -> Result<(), &'static str> {
         if self.0.is_alive() { Ok(()) } else { Err("no inventory was looked at for a minute") }
     }

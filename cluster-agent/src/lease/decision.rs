@@ -11,7 +11,7 @@ pub const GIVE_UP: Duration = Duration::from_secs(10);
 
 /// The Lease as it was read: what matters of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct LeaseRecord {
     /// The name of the holder; empty when nobody holds the Lease.
     pub holder: String,
     /// Time of the renewal by the holder's clock: only whether it changes is looked at.
@@ -32,12 +32,12 @@ pub enum Decision {
 /// The last look at the Lease of other holders, and since when it has been the same.
 #[derive(Debug, Default)]
 pub struct Observer {
-    last: Option<(Seen, Instant)>,
+    last: Option<(LeaseRecord, Instant)>,
 }
 
 impl Observer {
     /// Decides on what was just read.
-    pub fn decide(&mut self, seen: &Seen, own: &str, now: Instant) -> Decision {
+    pub fn decide(&mut self, seen: &LeaseRecord, own: &str, now: Instant) -> Decision {
         let since = match &self.last {
             Some((last, since)) if last == seen => *since,
             _ => {
@@ -56,8 +56,8 @@ impl Observer {
 mod tests {
     use super::*;
 
-    fn seen(holder: &str, renewed: &str) -> Seen {
-        Seen { holder: holder.to_owned(), renewed: renewed.to_owned(), duration: DURATION }
+    fn seen(holder: &str, renewed: &str) -> LeaseRecord {
+        LeaseRecord { holder: holder.to_owned(), renewed: renewed.to_owned(), duration: DURATION }
     }
 
     #[test]

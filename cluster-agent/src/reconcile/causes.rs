@@ -92,7 +92,7 @@ pub struct Fault {
 
 /// A pod, as far as causes go.
 #[derive(Clone, Debug, Default)]
-struct Seen {
+struct PodFacts {
     created: Option<Timestamp>,
     /// The revision of the template that the pod was made from; empty where its owner has one template for ever.
     template: String,
@@ -101,7 +101,7 @@ struct Seen {
     trouble: Option<Trouble>,
 }
 
-impl Seen {
+impl PodFacts {
     fn of(pod: &Pod) -> Self {
         let template = TEMPLATE_LABELS.iter().find_map(|label| pod.labels().get(*label));
         let is_to_last =
@@ -117,7 +117,7 @@ impl Seen {
 
 /// The finding about pods that don't serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct PodFinding {
     /// The finding in words, for people.
     pub text: String,
     /// True if the text says what is wrong, and not only that a pod is on its way.
@@ -143,9 +143,9 @@ impl Causes {
     }
 
     /// Finds what keeps an owner's pods from serving.
-    pub async fn find(&self, owner: &Owner) -> Option<Found> {
-        let certain = |text: &str| Some(Found { text: crds::shortened(text, MAX_CHARS), is_certain: true });
-        let view = |pod: &Pod| Some(Seen::of(pod));
+    pub async fn find(&self, owner: &Owner) -> Option<PodFinding> {
+        let certain = |text: &str| Some(PodFinding { text: crds::shortened(text, MAX_CHARS), is_certain: true });
+        let view = |pod: &Pod| Some(PodFacts::of(pod));
         let pods = pods::views(&self.client, &owner.namespace, &owner.selector, view).await.ok()?;
         let latest = pods.iter().filter_map(|pod| pod.created).max();
         let first = foremost(pods);
@@ -168,7 +168,7 @@ impl Causes {
         let Trouble { pod, uid, text, .. } = first?;
         let warned = self.warnings(&owner.namespace, &uid).await;
         let Some(event) = warned.iter().max_by_key(|event| happened(event)) else {
-            return Some(Found { text, is_certain: false });
+            return Some(PodFinding { text, is_certain: false });
         };
         certain(&format!("pod '{pod}': {}", words(event)))
     }
@@ -274,7 +274,7 @@ fn words(event: &Event) -> String {
 
 /// The trouble that says most about why the owner of these pods waits. Pods of the latest template come first, and one
 /// that was replaced says nothing while there is a later one.
-fn foremost(pods: Vec<Seen>) -> Option<Trouble> {
+fn foremost(pods: Vec<PodFacts>) -> Option<Trouble> {
     let latest = pods.iter().max_by_key(|pod| pod.created)?;
     let (created, template) = (latest.created, latest.template.clone());
     let counts = pods.into_iter().filter(|pod| !pod.is_replaced || pod.created >= created);

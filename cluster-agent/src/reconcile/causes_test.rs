@@ -108,12 +108,12 @@ fn pods_that_cannot_be_made_are_told_in_the_words_of_who_refuses_them() {
 }
 
 /// A pod of a workload: when it was made (minutes), from which template, and its status.
-fn pod_of(minute: u8, template: &str, status: &str) -> Seen {
+fn pod_of(minute: u8, template: &str, status: &str) -> PodFacts {
     let text = format!(
         "{{metadata: {{name: web-{template}-{minute}, creationTimestamp: '2026-01-01T00:{minute:02}:00Z', \
          labels: {{pod-template-hash: {template}}}}}, status: {status}}}"
     );
-    Seen::of(&crds::yaml::from_str(&text).unwrap())
+    PodFacts::of(&crds::yaml::from_str(&text).unwrap())
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_failed_pod_of_a_job_tells_why_the_next_one_is_needed() {
             "{{metadata: {{name: job-{minute}, creationTimestamp: '2026-01-01T00:{minute:02}:00Z'}}, \
              spec: {{restartPolicy: Never, containers: []}}, status: {status}}}"
         );
-        Seen::of(&crds::yaml::from_str(&text).unwrap())
+        PodFacts::of(&crds::yaml::from_str(&text).unwrap())
     };
     let failed = "{phase: Failed, containerStatuses: [{name: app, image: a, imageID: '', ready: false, restartCount: 0, \
                   state: {terminated: {exitCode: 3}}}]}";

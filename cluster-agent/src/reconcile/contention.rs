@@ -1,6 +1,6 @@
-//! The repairs of drift: how many were made lately, and when that is enough (rule 22).
+//! The repairs of drift: how many were made lately, and when that is enough (rule 22 of `docs/rules.md`).
 //!
-//! In memory: an agent that restarts counts anew, but what it has answered under a fence stands.
+//! The count is in memory, so a restart begins at zero. An assignment that was reported as `Contended` stays so.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,7 +19,7 @@ const MAX_REPAIRS: usize = MAX_REVERTS - 1;
 
 /// The latest repairs under one fence, at most [`MAX_REPAIRS`], the oldest first.
 #[derive(Debug)]
-struct Repaired {
+struct RecentRepairs {
     fence: Fence,
     at: Vec<Instant>,
 }
@@ -27,7 +27,7 @@ struct Repaired {
 /// Repairs of drift, by rollout; at most as many as there are assignments. Each undid one change of somebody else:
 /// changes themselves are seen more than once when a repair fails and is tried again.
 #[derive(Debug, Default)]
-pub struct Repairs(Mutex<BTreeMap<String, Repaired>>);
+pub struct Repairs(Mutex<BTreeMap<String, RecentRepairs>>);
 
 impl Repairs {
     /// Notes that what this assignment demanded was set again, because somebody else had changed it.
@@ -35,9 +35,9 @@ impl Repairs {
         let fence = assignment.spec.fence;
         let mut repairs = self.lock();
         let repaired =
-            repairs.entry(assignment.spec.rollout.name.clone()).or_insert(Repaired { fence, at: Vec::new() });
+            repairs.entry(assignment.spec.rollout.name.clone()).or_insert(RecentRepairs { fence, at: Vec::new() });
         if repaired.fence != fence {
-            *repaired = Repaired { fence, at: Vec::new() };
+            *repaired = RecentRepairs { fence, at: Vec::new() };
         }
         repaired.at.push(now);
         let surplus = repaired.at.len().saturating_sub(MAX_REPAIRS);
@@ -58,7 +58,7 @@ impl Repairs {
         self.lock().remove(rollout);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Repaired>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RecentRepairs>> {
         // A panic can't leave the map half changed.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

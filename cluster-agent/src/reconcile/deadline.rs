@@ -50,13 +50,13 @@ fn later(now: &Time, seconds: i64) -> Time {
 
 /// The end of a running deadline by the monotonic clock.
 #[derive(Clone, Debug, PartialEq)]
-struct Armed {
+struct RunningDeadline {
     fence: Fence,
     until: Time,
     at: Instant,
 }
 
-impl Armed {
+impl RunningDeadline {
     /// The end that follows from the time left by the member's clock. That may have been set meanwhile: never more than
     /// `whole` is left.
     fn new(fence: Fence, until: &Time, whole: Duration, (wall, now): (Timestamp, Instant)) -> Self {
@@ -68,7 +68,7 @@ impl Armed {
 
 /// The deadlines that run, by rollout; at most as many as there are assignments.
 #[derive(Debug, Default)]
-pub struct Deadlines(Mutex<BTreeMap<String, Armed>>);
+pub struct Deadlines(Mutex<BTreeMap<String, RunningDeadline>>);
 
 impl Deadlines {
     /// The time at which the deadline ends that this status tells of, if it runs.
@@ -86,7 +86,7 @@ impl Deadlines {
             return Some(known.at);
         }
         let whole = Duration::from_secs(u64::try_from(assignment.spec.deadline_seconds).unwrap_or(0));
-        let one = Armed::new(status.fence, until, whole, (Timestamp::now(), Instant::now()));
+        let one = RunningDeadline::new(status.fence, until, whole, (Timestamp::now(), Instant::now()));
         let at = one.at;
         armed.insert(name.clone(), one);
         Some(at)
@@ -103,7 +103,7 @@ impl Deadlines {
         self.lock().remove(rollout);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Armed>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RunningDeadline>> {
         // A panic can't leave the map half changed.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -229,7 +229,7 @@ mod tests {
         let (now, whole, until) = (Instant::now(), Duration::from_mins(10), time_from_millis(START + 600_000));
         let left = |wall: i64| {
             let wall = Timestamp::from_millisecond(wall).unwrap();
-            Armed::new(Fence::default(), &until, whole, (wall, now)).at - now
+            RunningDeadline::new(Fence::default(), &until, whole, (wall, now)).at - now
         };
         assert_eq!(left(START + 200_000), Duration::from_secs(400));
         assert_eq!(left(START - 86_400_000), whole);

@@ -53,7 +53,7 @@ enum Release {
 
 /// The fields that a rollout is about to set, of one object.
 #[derive(Clone, Copy, Debug)]
-pub struct Claimed<'a> {
+pub struct FieldsToSet<'a> {
     /// The object's API group, kind and name.
     pub object: (&'a str, &'a str, &'a str),
     /// The fields, as JSON pointers.
@@ -105,7 +105,7 @@ impl GitOwner {
         &self,
         client: &Client,
         assignment: &Assignment,
-        claimed: Claimed<'_>,
+        claimed: FieldsToSet<'_>,
         is_set_back: bool,
     ) -> Option<String> {
         let is_kept = match self.ask(client, claimed).await {
@@ -121,7 +121,7 @@ impl GitOwner {
         is_kept.then(|| self.advice(claimed))
     }
 
-    async fn ask(&self, client: &Client, claimed: Claimed<'_>) -> Release {
+    async fn ask(&self, client: &Client, claimed: FieldsToSet<'_>) -> Release {
         let resource = self.tool.resource();
         let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &self.namespace, &resource);
         match call("read who brings the workload back", api.get_opt(&self.name)).await {
@@ -137,7 +137,7 @@ impl GitOwner {
 
     /// True if the owner, as it is, lets go of these fields, or does nothing by itself. Where it speaks in patterns it gets
     /// the benefit of the doubt: what comes back is noticed.
-    fn releases(&self, object: &Value, claimed: Claimed<'_>) -> bool {
+    fn releases(&self, object: &Value, claimed: FieldsToSet<'_>) -> bool {
         let at = |pointer: &str| object.pointer(pointer);
         match self.tool {
             Tool::Kustomization => {
@@ -165,7 +165,7 @@ impl GitOwner {
     }
 
     /// The sentence for people: whose the field is, and the lines with which it lets go.
-    pub fn advice(&self, claimed: Claimed<'_>) -> String {
+    pub fn advice(&self, claimed: FieldsToSet<'_>) -> String {
         let (group, kind, name) = claimed.object;
         let quoted: Vec<String> = claimed.paths.iter().map(|path| format!("\"{path}\"")).collect();
         let ignore = format!("{{target: {{kind: {kind}, name: {name}}}, paths: [{}]}}", quoted.join(", "));
@@ -245,14 +245,17 @@ fn are_covered(pointers: Option<&Value>, paths: &[String]) -> bool {
 }
 
 /// True if an entry of Flux's `ignore` is about these fields.
-fn is_ignored(entry: &Value, Claimed { object: (_, kind, name), paths, .. }: Claimed<'_>) -> bool {
+fn is_ignored(entry: &Value, FieldsToSet { object: (_, kind, name), paths, .. }: FieldsToSet<'_>) -> bool {
     let target = entry.get("target");
     let of = |field: &str| target.and_then(|target| target.get(field));
     may_mean(of("kind"), kind) && may_mean(of("name"), name) && are_covered(entry.get("paths"), paths)
 }
 
 /// True if an entry of Argo CD's `ignoreDifferences` is about these fields.
-fn is_no_difference(entry: &Value, Claimed { object: (group, kind, name), paths, manager }: Claimed<'_>) -> bool {
+fn is_no_difference(
+    entry: &Value,
+    FieldsToSet { object: (group, kind, name), paths, manager }: FieldsToSet<'_>,
+) -> bool {
     let is_meant =
         may_mean(entry.get("group"), group) && may_mean(entry.get("kind"), kind) && may_mean(entry.get("name"), name);
     is_meant
@@ -262,7 +265,7 @@ fn is_no_difference(entry: &Value, Claimed { object: (group, kind, name), paths,
 }
 
 /// True if an entry of an `ApplicationSet`'s `ignoreApplicationDifferences` is about these fields.
-fn is_left_alone(entry: &Value, Claimed { object: (_, _, name), paths, .. }: Claimed<'_>) -> bool {
+fn is_left_alone(entry: &Value, FieldsToSet { object: (_, _, name), paths, .. }: FieldsToSet<'_>) -> bool {
     let is_covered = are_covered(entry.get("jsonPointers"), paths);
     may_mean(entry.get("name"), name) && (is_covered || list(entry.get("jqPathExpressions")).next().is_some())
 }
@@ -318,7 +321,7 @@ mod tests {
     #[test]
     fn git_lets_go_of_a_field_with_the_lines_that_people_are_told() {
         let paths = ["/spec/template/spec/containers/0/image".to_owned()];
-        let claimed = Claimed {
+        let claimed = FieldsToSet {
             object: ("apps", "Deployment", "checkout"),
             paths: &paths,
             manager: "rollout.example.com:checkout",

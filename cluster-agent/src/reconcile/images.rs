@@ -7,7 +7,7 @@ use std::time::Instant;
 use crds::{AssignedWorkload, Intent, Outcome, RolloutAssignment, images_hash};
 use kube::Api;
 
-use super::git::{self, Claimed};
+use super::git::{self, FieldsToSet};
 use super::ladder::{Answer, deed};
 use super::plan::{self, Images, Step, plan};
 use super::workload::{self, Workload};
@@ -73,7 +73,7 @@ impl Reconciler {
         let manager = apply::manager(&assignment.spec.rollout.name);
         let paths: Vec<String> = wanted.keys().filter_map(|name| live.places.get(name).cloned()).collect();
         let claimed =
-            Claimed { object: ("apps", target.kind.as_str(), &target.name), paths: &paths, manager: &manager };
+            FieldsToSet { object: ("apps", target.kind.as_str(), &target.name), paths: &paths, manager: &manager };
         let set_back = |name: &String| live.set_by(name, &manager).is_some_and(|who| owner.is_manager(who));
         let was_set = assignment.applied_hash() == Some(&images_hash(&wanted));
         owner.keeps(&self.client, assignment, claimed, was_set && wanted.keys().any(set_back)).await

@@ -50,10 +50,10 @@ use futures::{StreamExt as _, stream};
 use kube::Api;
 
 use self::hidden::{Hidden, hiding};
-use self::sight::{Live, Lives, Seen};
-use self::store::Loaded;
+use self::sight::{Live, Lives, ObjectsComparison};
+use self::store::StoredState;
 use self::trial::Trials;
-use self::wanted::{Wanted, wanted};
+use self::wanted::{WantedObjects, wanted};
 use super::ladder::{self, Answer, Next, PRUNED, Sight as _, going};
 use super::{Error, Reconciler, apply};
 use crate::assignment::{Assignment, EndedJob};
@@ -72,8 +72,8 @@ const LATER: Duration = Duration::from_secs(30);
 
 /// The record and the objects of a rollout, as they were read for one look.
 #[derive(Debug, Default)]
-pub(super) struct Read {
-    loaded: Loaded,
+pub(super) struct RolloutObjects {
+    loaded: StoredState,
     lives: Lives,
     /// The reason why an object could not be read, for people.
     refusal: Option<String>,
@@ -89,8 +89,8 @@ pub(super) struct Read {
 struct Look<'a> {
     assignment: &'a Assignment,
     manager: String,
-    wanted: Wanted,
-    loaded: Loaded,
+    wanted: WantedObjects,
+    loaded: StoredState,
     lives: Lives,
     /// Objects that can't be read while their kind is broken, and that wait for it.
     hidden: Vec<Hidden>,
@@ -107,8 +107,8 @@ impl Look<'_> {
         is_first && !self.wanted.is_return && self.loaded.state.half_done.is_some() && self.seen().is_begun()
     }
 
-    fn seen(&self) -> Seen<'_> {
-        Seen {
+    fn seen(&self) -> ObjectsComparison<'_> {
+        ObjectsComparison {
             assignment: self.assignment,
             wanted: &self.wanted,
             state: &self.loaded.state,
@@ -121,13 +121,13 @@ impl Look<'_> {
 
 impl Reconciler {
     /// Reads what was kept of a rollout that is withdrawn.
-    pub(super) async fn read_record(&self, spec: &RolloutAssignmentSpec) -> Result<Read, Error> {
-        Ok(Read { loaded: self.records.read(&spec.rollout.name).await?, ..Read::default() })
+    pub(super) async fn read_record(&self, spec: &RolloutAssignmentSpec) -> Result<RolloutObjects, Error> {
+        Ok(RolloutObjects { loaded: self.records.read(&spec.rollout.name).await?, ..RolloutObjects::default() })
     }
 
     /// Deletes the record of a rollout whose assignment is withdrawn and gone. An assignment that came since begins one
     /// anew, and keeps what it has written.
-    pub(super) async fn forget_objects(&self, rollout: &str, read: &Read) {
+    pub(super) async fn forget_objects(&self, rollout: &str, read: &RolloutObjects) {
         if let Err(error) = self.records.delete(rollout, &read.loaded).await {
             let place = self.records.place(rollout);
             tracing::error!(rollout, place, %error, "the record of a withdrawn rollout is left; delete it by hand");
@@ -136,9 +136,9 @@ impl Reconciler {
 
     /// Reads what was kept of a rollout, and all objects that it is, was or will be about: each in the version of its
     /// kind in which it is to be set.
-    pub(super) async fn read_objects(&self, assignment: &Assignment) -> Result<Read, Error> {
+    pub(super) async fn read_objects(&self, assignment: &Assignment) -> Result<RolloutObjects, Error> {
         let rollout = &assignment.spec.rollout.name;
-        let mut read = Read { loaded: self.records.read(rollout).await?, ..Read::default() };
+        let mut read = RolloutObjects { loaded: self.records.read(rollout).await?, ..RolloutObjects::default() };
         let objects = asked(assignment, &read.loaded.state);
         let mut places = BTreeSet::new();
         let reads: Vec<_> = objects.iter().map(|object| self.read_object(object)).collect();
@@ -150,7 +150,7 @@ impl Reconciler {
                     read.lives.put(object, live);
                 }
                 Err(Halt::Refused(message)) if is_assigned(assignment, object) => {
-                    return Ok(Read { refusal: Some(message), ..read });
+                    return Ok(RolloutObjects { refusal: Some(message), ..read });
                 }
                 // A right may go with the namespace that it was for. That keeps nothing else from being set or going back.
                 Err(Halt::Refused(message)) => {
@@ -205,7 +205,7 @@ impl Reconciler {
         api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         current: RolloutAssignment,
-        read: Read,
+        read: RolloutObjects,
     ) -> Result<Finish, Error> {
         let rollout = &assignment.spec.rollout.name;
         if assignment.spec.intent == Intent::Withdraw {
@@ -275,12 +275,12 @@ impl Reconciler {
     }
 
     /// Finds out what is wanted; else, for people, why nobody can say.
-    fn look_at<'a>(&self, assignment: &'a Assignment, read: Read) -> Result<Look<'a>, String> {
+    fn look_at<'a>(&self, assignment: &'a Assignment, read: RolloutObjects) -> Result<Look<'a>, String> {
         if !assignment.intact {
             return Err(PRUNED.to_owned());
         }
         let rollout = &assignment.spec.rollout.name;
-        let Read { mut loaded, lives, refusal, hidden, barred, ended: _ } = read;
+        let RolloutObjects { mut loaded, lives, refusal, hidden, barred, ended: _ } = read;
         if let Some(message) = refusal {
             return Err(message);
         }

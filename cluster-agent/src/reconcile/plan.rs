@@ -39,14 +39,14 @@ impl Images {
 }
 
 /// A workload, held against the images that are wanted.
-struct Seen<'a> {
+struct ImagesComparison<'a> {
     workload: &'a Workload,
     wanted: &'a BTreeMap<String, String>,
     /// The name of the workload, for people.
     target: &'a str,
 }
 
-impl Sight for Seen<'_> {
+impl Sight for ImagesComparison<'_> {
     fn wanted_hash(&self) -> String {
         images_hash(self.wanted)
     }
@@ -106,7 +106,7 @@ pub fn plan(assignment: &Assignment, live: Option<&Workload>) -> Step {
     if !missing.is_empty() {
         return answer(Outcome::WorkloadMissing, format!("{target} has no container {}", quoted(&missing)));
     }
-    match ladder::next(assignment, &Seen { workload, wanted: &images, target: &target.to_string() }) {
+    match ladder::next(assignment, &ImagesComparison { workload, wanted: &images, target: &target.to_string() }) {
         Next::Answer(answer) => Step::Answer(Box::new(answer)),
         Next::Set { drifted } => Step::Apply(Images { images, drifted }),
     }

@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Names of rollouts; at most as many as there are assignments.
 #[derive(Debug, Default)]
-pub struct Said(Mutex<BTreeSet<String>>);
+pub struct ReportedRollouts(Mutex<BTreeSet<String>>);
 
-impl Said {
+impl ReportedRollouts {
     /// Forgets all, as a term begins: whatever terms before have said may not have arrived.
     pub fn restart(&self) {
         self.lock().clear();
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn each_term_says_everything_once() {
-        let said = Said::default();
+        let said = ReportedRollouts::default();
         assert!(!said.knows("a"));
         said.note("a");
         said.note("b");

@@ -124,7 +124,7 @@ pub async fn follow(
     let api = Api::<RolloutAssignment>::all(client);
     let events = watcher(api, config).default_backoff().modify(forget_managers).reflect(writer);
     let mut events = pin!(events);
-    let mut seen = Seen::default();
+    let mut seen = SpecVersions::default();
     while let Some(event) = events.next().await {
         match event {
             Ok(event) => {
@@ -181,13 +181,13 @@ impl Version {
 
 /// The version of each assignment's spec that was seen: the agent's own writes of statuses are no news. Pure.
 #[derive(Debug, Default)]
-struct Seen {
+struct SpecVersions {
     known: BTreeMap<String, Version>,
     /// The versions in a list that is not complete yet.
     listing: BTreeMap<String, Version>,
 }
 
-impl Seen {
+impl SpecVersions {
     fn note(&mut self, event: &Event<RolloutAssignment>) -> News {
         match event {
             Event::Apply(object) => {
@@ -238,7 +238,7 @@ mod tests {
         object
     }
 
-    fn list(seen: &mut Seen, objects: &[&RolloutAssignment]) -> News {
+    fn list(seen: &mut SpecVersions, objects: &[&RolloutAssignment]) -> News {
         assert_eq!(seen.note(&Event::Init), News::default());
         for object in objects {
             assert_eq!(seen.note(&Event::InitApply((*object).clone())), News::default());
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn only_a_new_spec_wakes_the_agent() {
-        let mut seen = Seen::default();
+        let mut seen = SpecVersions::default();
         let mut object = named("a", Intent::Apply);
         assert_eq!(list(&mut seen, &[&object]), changed(&["a"]));
         object.metadata.resource_version = Some("2".to_owned());
@@ -269,14 +269,14 @@ mod tests {
 
     #[test]
     fn a_complete_list_wakes_all_and_before_it_nobody_is_woken() {
-        let (mut seen, a, b) = (Seen::default(), named("a", Intent::Apply), named("b", Intent::Observe));
+        let (mut seen, a, b) = (SpecVersions::default(), named("a", Intent::Apply), named("b", Intent::Observe));
         assert_eq!(list(&mut seen, &[&a, &b]), changed(&["a", "b"]));
         assert_eq!(list(&mut seen, &[&b, &a]), changed(&["a", "b"]));
     }
 
     #[test]
     fn only_a_deletion_that_is_no_withdrawal_is_a_loss() {
-        let mut seen = Seen::default();
+        let mut seen = SpecVersions::default();
         for (intent, is_lost) in
             [(Intent::Observe, true), (Intent::Apply, true), (Intent::Return, true), (Intent::Withdraw, false)]
         {
@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn a_deletion_that_the_watch_missed_is_found_by_the_next_list() {
         for (intent, is_lost) in [(Intent::Apply, true), (Intent::Withdraw, false)] {
-            let mut seen = Seen::default();
+            let mut seen = SpecVersions::default();
             list(&mut seen, &[&named("a", intent)]);
             assert_eq!(list(&mut seen, &[]), gone("a", is_lost), "{intent:?}");
             assert_eq!(list(&mut seen, &[]), News::default());

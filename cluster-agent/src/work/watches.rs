@@ -1,4 +1,4 @@
-//! One watch for each workload that an assignment is about: what happens to it wakes the assignment at once.
+//! One watch for each workload that an assignment is about: any change of the workload queues the assignment at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -26,7 +26,7 @@ use crate::logging::with_causes;
 /// The time after which the API server ends each watch, in seconds. A dead watch is noticed 5 s later; resync works
 /// meanwhile.
 pub(super) const WATCH_SECONDS: u32 = 240;
-/// The wait for further changes. Changes of assignments come in bunches when a list arrives.
+/// The wait for further changes. Changes of assignments come in bunches when the hub sends all of them.
 const SETTLE: Duration = Duration::from_millis(20);
 
 /// Keeps the watches that are needed, for ever; they end when this future is dropped.

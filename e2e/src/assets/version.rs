@@ -25,18 +25,22 @@ pub(super) fn installed(program: Program, notes: &mut Vec<String>) -> Option<Pat
 
 /// An error unless the program at this path is new enough; it says why not.
 pub(super) fn check(program: Program, path: &Path) -> Result<(), String> {
-    let mut command = Command::new(path);
-    let output = command.args(program.version_arguments()).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("it does not run: {error}"))?;
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
-    let (major, minor) = parse(&said).ok_or_else(|| format!("it names no version, but says \"{}\"", said.trim()))?;
+    let (major, minor) = of(program, path)?;
     let (oldest_major, oldest_minor) = program.oldest();
     if (major, minor) >= (oldest_major, oldest_minor) {
         Ok(())
     } else {
         Err(format!("it is version {major}.{minor}, and {oldest_major}.{oldest_minor} or newer is needed"))
     }
+}
+
+/// Major and minor version of the program at this path; the error says why it has none.
+pub(super) fn of(program: Program, path: &Path) -> Result<(u32, u32), String> {
+    let output = Command::new(path).args(program.version_arguments()).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("it does not run: {error}"))?;
+    let said = [output.stdout, output.stderr].concat();
+    let said = String::from_utf8_lossy(&said);
+    parse(&said).ok_or_else(|| format!("it names no version, but says \"{}\"", said.trim()))
 }
 
 /// Major and minor number of the first word that looks like a version: `v1.37.2`, `3.6.0`, `2.42.0+ds`.

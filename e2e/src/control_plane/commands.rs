@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::Spec;
+use super::{Role, Spec};
 use crate::assets::{Assets, Program};
 use crate::process::Launch;
 
@@ -69,6 +69,10 @@ pub(super) fn apiserver(assets: &Assets, spec: &Spec, ports: &Ports) -> Launch {
         ])
         // A little more memory for a good deal less work: many of them share a machine.
         .env("GOGC", "300");
+    // Tests use such policies in the place of webhooks.
+    let beta =
+        ["--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"];
+    let launch = if spec.role != Role::Hub && assets.has_beta_mutating_policies() { launch.args(beta) } else { launch };
     if spec.collector.is_none() { launch } else { launch.arg(format!("--tracing-config-file={}", file(TRACING))) }
 }
 

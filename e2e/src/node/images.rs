@@ -11,7 +11,7 @@ use super::Images;
 use crate::playground::OwnPrograms;
 use crate::progress::Progress;
 
-/// Where the charts look for images unless a value says otherwise.
+/// The registry in which the charts look for images unless a value says otherwise.
 const REGISTRY: &str = "registry.example.com";
 /// Variable with a folder of images that `make images` has made.
 const MADE: &str = "IMAGES";

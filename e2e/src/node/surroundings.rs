@@ -1,4 +1,4 @@
-//! What a pod finds around it: the other pods, names for `/etc/hosts`, volumes for claims, and the load balancer.
+//! The surroundings of a pod: the other pods, names for `/etc/hosts`, volumes for claims, and the load balancer.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;

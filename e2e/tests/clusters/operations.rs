@@ -35,8 +35,8 @@ async fn a_store_grows_shrinks_loses_volumes_and_is_upgraded_while_rollouts_go_o
     let lost = "pvc/data-global-controller-{1,2} pod/global-controller-{1,2}";
     shell.run(&format!("kubectl -n {SYSTEM} delete {lost}")).await;
     until_pods(&fleet, "Running Running Running").await;
-    shell.follow("When most volumes are lost").await;
-    shell.follow("Restore").await;
+    shell.with("POD", "global-controller-0").follow("When most volumes are lost").await;
+    shell.with("BACKUP", "global-controller-0.backup").follow("Restore").await;
     assert_eq!(until_voters(&fleet, 3, 3).await, [1, 2, 3]);
     until_runs(&fleet, 6).await;
     assert_eq!(fleet.generations().await, [generation + 5], "a restore changes no member");
@@ -58,7 +58,7 @@ async fn a_fleet_outlives_a_stolen_key_and_its_hub_and_keeps_its_past() {
     fleet.replace_hub().await;
     let shell = fleet.shell().await;
     shell.follow("Installation").await;
-    shell.follow("Restore").await;
+    shell.with("BACKUP", "store.backup").follow("Restore").await;
     let [bring_objects, accept] = operations("A new hub").try_into().unwrap();
     shell.run(&bring_objects).await;
     shell.follow("A cluster joins").await;

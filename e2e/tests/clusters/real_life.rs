@@ -13,9 +13,11 @@ use std::panic::AssertUnwindSafe;
 
 use crate::common::{PATIENCE, apply, down, until, until_phase, until_waiting, up};
 use crds::{Phase, RolloutAssignment};
+use e2e::assets::{Assets, Program};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::kubectl::Kubectl;
 use e2e::playground::{Options, Playground};
+use e2e::progress::Progress;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kube::Api;
@@ -59,8 +61,14 @@ fn kubectl(playground: &Playground, member: &str) -> Kubectl {
 }
 
 async fn on_members(playground: &Playground, yaml: &str) {
+    let (stable, mut yaml) = ("/v1\nkind: MutatingAdmissionPolicy", yaml.to_owned());
+    if yaml.contains(stable)
+        && Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap().has_beta_mutating_policies()
+    {
+        yaml = yaml.replace(stable, "/v1beta1\nkind: MutatingAdmissionPolicy");
+    }
     for member in MEMBERS {
-        let output = kubectl(playground, member).apply(yaml).await.unwrap();
+        let output = kubectl(playground, member).apply(&yaml).await.unwrap();
         assert!(output.success, "{}", output.stderr);
     }
 }

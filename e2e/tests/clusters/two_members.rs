@@ -7,7 +7,7 @@ use crate::common::{
     until_phase, until_waiting, up,
 };
 use crds::{Phase, millis_from_time};
-use e2e::harness::{self, CHECKOUT, EDGE, LEDGER, TestFolder, Watched, wait_for};
+use e2e::harness::{self, CHECKOUT, EDGE, LEDGER, TestFolder, WatchedWorkload, wait_for};
 use e2e::playground::{Options, Playground};
 
 const EAST: &str = "prod-us-east";
@@ -265,7 +265,7 @@ spec:
     until_phase(playground, "pair", Phase::Succeeded).await;
     let clients = playground.member_clients().await.unwrap();
     for (container, image) in [("left", "left:v3"), ("right", "right:v2")] {
-        let watched = Watched { name: "pair", container, ..CHECKOUT };
+        let watched = WatchedWorkload { name: "pair", container, ..CHECKOUT };
         let views = harness::views(&clients, watched).await.unwrap();
         assert!(views.values().all(|view| view.image == image), "{container}: {views:?}");
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, Outcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
-    Claims, Decider, Desired, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, News, Reachability,
+    Claims, Decider, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, News, Reachability,
     RolloutState, Samples, lint, validate,
 };
 
@@ -45,7 +45,7 @@ impl Fleet {
         };
         let inputs = Inputs {
             now: 1_767_225_600_000,
-            desired: Desired::Present { rollout: Arc::new(validate(&object).expect("it is valid")) },
+            desired: DesiredState::Present { rollout: Arc::new(validate(&object).expect("it is valid")) },
             members: (0..members).map(|number| (format!("m{number:05}"), facts.clone())).collect(),
             assignments: Map::new(),
             reports: Map::new(),

@@ -42,9 +42,9 @@ pub struct HandledAction {
 /// not been told yet never gives way to a later one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Handled(Vec<HandledAction>);
+pub struct ActionLog(Vec<HandledAction>);
 
-impl Handled {
+impl ActionLog {
     /// The outcome of an action; none when it was not taken up, or so long ago that it is forgotten.
     pub fn get(&self, uid: &str) -> Option<&HandledAction> {
         self.0.iter().find(|action| action.uid == uid)

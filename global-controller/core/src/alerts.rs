@@ -17,7 +17,7 @@ use crate::campaign::Which;
 use crate::picture::Picture;
 use crate::tally::Place;
 use crate::waiting::{catch_up_hold, choose};
-use crate::{Brought, Desired, Inputs, Millis, RefusedBy, RolloutState, Run, Stage, WaitingOn, words};
+use crate::{DesiredState, Inputs, Millis, PayloadWords, RefusedBy, RolloutState, Run, Stage, WaitingOn, words};
 
 /// Facts that are over and stay known, so that whoever leads next can tell it. A run ends a handful.
 const MAX_ENDED: usize = 16;
@@ -76,7 +76,7 @@ pub struct Fact {
 /// A fact with its times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Raised {
+pub struct RaisedAlert {
     /// The fact.
     pub fact: Fact,
     /// The time at which the fact began.
@@ -90,7 +90,7 @@ pub struct Raised {
 /// beside the latest run, and the latest of those that are over. Each is in it once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Alerts(pub Vec<Raised>);
+pub struct Alerts(pub Vec<RaisedAlert>);
 
 /// An alert as it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,12 +147,12 @@ impl AlertKind {
         }
     }
 
-    fn summary(self, rollout: &str, brought: Option<&Brought>) -> String {
+    fn summary(self, rollout: &str, brought: Option<&PayloadWords>) -> String {
         let change = brought.map_or_else(|| "the change".to_owned(), |it| format!("the change of {}", it.workload));
         let what = match self {
             Self::GateFailed => format!("{change} has failed its gate"),
             Self::RollingBack => format!("{change} is being taken back"),
-            Self::RolledBack => brought.map_or_else(|| format!("{change} was taken back"), Brought::is_back),
+            Self::RolledBack => brought.map_or_else(|| format!("{change} was taken back"), PayloadWords::is_back),
             Self::RollbackIncomplete => format!("{change} could not be taken back everywhere"),
             Self::Held => format!("{change} does not go on by itself"),
             Self::MembersUnreachable => format!("{change} waits for unreachable members"),
@@ -186,7 +186,7 @@ impl Alerts {
                 continue;
             }
             self.0.retain(|raised| raised.fact != *fact);
-            self.0.push(Raised { fact: fact.clone(), since: now, until: None });
+            self.0.push(RaisedAlert { fact: fact.clone(), since: now, until: None });
         }
     }
 
@@ -238,7 +238,7 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
     let catch_up = catch_up_hold(&picture, waiting.as_ref());
     let mut texts = facts(&picture, waiting.as_ref(), catch_up.as_ref());
     let told = raised.iter().filter(|raised| !is_old_news(raised, now));
-    let alert = |Raised { fact, since, until }: &Raised| Alert {
+    let alert = |RaisedAlert { fact, since, until }: &RaisedAlert| Alert {
         kind: fact.kind,
         labels: fact.labels(&state.header.name),
         summary: fact.kind.summary(&state.header.name, brought(fact, state, &inputs).as_ref()),
@@ -259,15 +259,16 @@ fn described(text: &str, rollout: &str) -> String {
     format!("{}{next}", words::bounded(text, room))
 }
 
-/// What the run of a fact brings, or else what is asked for.
-fn brought(fact: &Fact, state: &RolloutState, inputs: &Inputs) -> Option<Brought> {
+/// The payload of a fact's run, or else the one that is asked for.
+fn brought(fact: &Fact, state: &RolloutState, inputs: &Inputs) -> Option<PayloadWords> {
     let campaigns = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run);
     let run = campaigns.into_iter().find(|run| fact.run.as_ref().is_some_and(|(number, _)| *number == run.number));
-    let asked = || inputs.desired.rollout()?.payload.as_ref().map(|asked| Brought::of(&asked.revision, &asked.content));
-    run.map(|run| Brought::of(&run.revision, &run.payload)).or_else(asked)
+    let asked =
+        || inputs.desired.rollout()?.payload.as_ref().map(|asked| PayloadWords::of(&asked.revision, &asked.content));
+    run.map(|run| PayloadWords::of(&run.revision, &run.payload)).or_else(asked)
 }
 
-fn is_old_news(raised: &Raised, now: Millis) -> bool {
+fn is_old_news(raised: &RaisedAlert, now: Millis) -> bool {
     raised.until.is_some_and(|until| until + TOLD_FOR < now)
 }
 
@@ -333,7 +334,7 @@ pub(crate) fn facts_of_run(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Fa
     let text = format!(
         "{}. Not rolled out again: {}",
         run.refusal().trim_end_matches('.'),
-        Brought::of(&run.revision, &run.payload).what
+        PayloadWords::of(&run.revision, &run.payload).what
     );
     stage.into_iter().chain(gate).map(|kind| (Fact::of(kind, Some(run)), text.clone())).collect()
 }
@@ -341,12 +342,12 @@ pub(crate) fn facts_of_run(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Fa
 /// True if this is the run to what is asked for.
 fn is_wanted(run: &Run, inputs: &Inputs) -> bool {
     match &inputs.desired {
-        Desired::Present { rollout } => {
+        DesiredState::Present { rollout } => {
             let asked = rollout.payload.as_ref().is_some_and(|payload| payload.revision == run.revision);
             asked && !run.gives_way()
         }
-        Desired::Invalid { .. } => true,
-        Desired::Deleted { .. } => false,
+        DesiredState::Invalid { .. } => true,
+        DesiredState::Deleted { .. } => false,
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) use fit::new_run;
 
 use crate::campaign::Which;
 use crate::plan::{Order, order};
-use crate::{Claim, Desired, Inputs, MemberStage, Millis, Rollout, RolloutState, Target};
+use crate::{Claim, DesiredState, Inputs, MemberStage, Millis, Rollout, RolloutState, Target};
 
 /// Most members that change in one decision. A store transaction bears 100 operations, and a member takes up to three,
 /// beside header, plan, record and history. Claims, which take two each, leave less for members.
@@ -227,26 +227,26 @@ fn take_steps(draft: &mut Draft<'_>, known: Option<Order>) -> Option<Order> {
     actions::take_up(draft);
     let held = draft.state.header.hold.is_some();
     let order = match &draft.inputs.desired {
-        Desired::Deleted { .. } => {
+        DesiredState::Deleted { .. } => {
             deletion::proceed(draft);
             None
         }
-        Desired::Present { rollout } if held => {
+        DesiredState::Present { rollout } if held => {
             // Or another rollout would take members that this one is in the middle of.
             let order = order(rollout, &draft.inputs.members);
             claims::take(draft, rollout, &order, false);
             note(draft);
             None
         }
-        Desired::Invalid { .. } if held => {
+        DesiredState::Invalid { .. } if held => {
             note(draft);
             None
         }
-        Desired::Invalid { .. } => {
+        DesiredState::Invalid { .. } => {
             watch(draft);
             None
         }
-        Desired::Present { rollout } => match known {
+        DesiredState::Present { rollout } => match known {
             Some(order) => {
                 fit::follow_specification(draft, rollout);
                 advance_latest(draft, rollout, &order);

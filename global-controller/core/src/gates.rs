@@ -38,7 +38,7 @@ pub use compare::Comparison;
 pub(crate) use compare::{COMPARABLE, MAX_COMPARED};
 pub use condition::Condition;
 pub use curve::{AnsweredAsk, round_of};
-pub use due::{Ask, Asked, Whom, measurements_due};
+pub use due::{Ask, DueMeasurements, Whom, measurements_due};
 pub use heard::{AlertRule, HeardAlert, HeardAlerts, WatchdogRule};
 pub(crate) use judge::Judgement;
 pub use measure::{Answer, Measurement};

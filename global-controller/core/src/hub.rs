@@ -4,7 +4,7 @@
 use crds::Places;
 use serde::{Deserialize, Serialize};
 
-use crate::{Desired, Header, MemberFacts, Millis};
+use crate::{DesiredState, Header, MemberFacts, Millis};
 
 /// The facts about the hub, beside the rollout's own object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub struct SeenSpec {
 /// The sign that the hub went back, in words: something that it can only say of a rollout then; none when there is
 /// nothing of the kind. Of a hub that is silent, or was not listed by this leader yet, there is none: what is seen of
 /// it may be old.
-pub fn went_back(header: &Header, desired: &Desired, hub: &HubFacts) -> Option<String> {
+pub fn went_back(header: &Header, desired: &DesiredState, hub: &HubFacts) -> Option<String> {
     let seen = header.seen.as_ref().filter(|seen| seen.accepted == hub.accepted)?;
     let Some(spec) = &hub.spec else {
         let left = header.deleting || header.finalizer_released || hub.let_go;

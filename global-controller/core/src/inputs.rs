@@ -21,7 +21,7 @@ pub struct Inputs {
     /// The time of the decision.
     pub now: Millis,
     /// The rollout's object as the hub has it.
-    pub desired: Desired,
+    pub desired: DesiredState,
     /// Every `MemberCluster` on the hub.
     pub members: Map<MemberFacts>,
     /// The committed assignments of this rollout by member, with `spec.fence` as the store's revision made it.
@@ -54,7 +54,7 @@ pub struct Inputs {
 /// The rollout's object as the hub has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "is")]
-pub enum Desired {
+pub enum DesiredState {
     /// The object is there and valid.
     Present {
         /// The specification that a person asked for.
@@ -127,7 +127,7 @@ impl MemberFacts {
     }
 }
 
-impl Desired {
+impl DesiredState {
     /// The valid specification, where there is one.
     pub fn rollout(&self) -> Option<&Arc<Rollout>> {
         match self {

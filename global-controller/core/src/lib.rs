@@ -42,33 +42,34 @@ mod waiting;
 mod waves;
 mod words;
 
-pub use actions::{ActionFacts, Handled, HandledAction};
+pub use actions::{ActionFacts, ActionLog, HandledAction};
 pub use adoption::is_recovering;
-pub use alerts::{Alert, AlertKind, Alerts, Fact, Raised, Severity, alerts};
+pub use alerts::{Alert, AlertKind, Alerts, Fact, RaisedAlert, Severity, alerts};
 pub use campaign::{Campaign, Clock, RefusedBy, Run, Stage, WayBack};
 pub use claims::{
     Claim, ClaimTable, Claims, Contender, Target, TargetError, catch_up_targets, claim_of, targets, wanted_by_older,
 };
 pub use decide::{Command, Decider, Decision, Event, EventKind, MAX_MEMBERS_PER_DECISION, News, decide};
 pub use gates::{
-    About, Address, AddressError, AlertRule, Analysis, Answer, AnsweredAsk, Ask, Asked, Basis, Comparison, Condition,
-    DefaultRate, DropTest, Gate, GateDefaults, GateId, GateSettings, HeardAlert, HeardAlerts, MAX_METRICS, MEMBER_MARK,
-    Measurement, Metric, MissingSource, Origin, Pace, Query, RateRule, Requests, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
-    Sample, SampleKey, Samples, Template, TemplateError, WatchdogRule, Whom, measurements_due, round_of,
+    About, Address, AddressError, AlertRule, Analysis, Answer, AnsweredAsk, Ask, Basis, Comparison, Condition,
+    DefaultRate, DropTest, DueMeasurements, Gate, GateDefaults, GateId, GateSettings, HeardAlert, HeardAlerts,
+    MAX_METRICS, MEMBER_MARK, Measurement, Metric, MissingSource, Origin, Pace, Query, RateRule, Requests, Rule,
+    SUCCESS_RATE, SUCCESS_RATE_DROP, Sample, SampleKey, Samples, Template, TemplateError, WatchdogRule, Whom,
+    measurements_due, round_of,
 };
 pub use history::{History, MAX_PAST_RUNS, PastRun};
 pub use hub::{HubFacts, HubMember, Rewound, SeenSpec, SpecHash, went_back};
-pub use inputs::{Desired, Inputs, MemberFacts, Reachability, Recovery};
+pub use inputs::{DesiredState, Inputs, MemberFacts, Reachability, Recovery};
 pub use lint::{lint, lint_assignments, lint_decision};
 pub use map::Map;
-pub use member::{MemberRecord, MemberStage, Silence, Standing, Touched};
+pub use member::{MemberRecord, MemberStage, Silence, Standing, TouchState};
 pub use plan::{Order, order};
-pub use preview::{Rehearsal, Rehearsed, preview, rehearsals};
+pub use preview::{Rehearsal, RehearsalOutcome, preview, rehearsals};
 pub use rollout::{FailureRules, OnConflict, Payload, Rollout, Step, Weight, WeightError};
 pub use state::{Header, Hold, RolloutState};
 pub use summary::{ConditionFact, MAX_CLUSTERS_IN_STATUS, Summary, summarize};
 pub use validate::{Concern, Problem, validate};
-pub use waiting::{Brought, Listed, MemberTrouble, WaitingOn, waiting_on};
+pub use waiting::{MemberTrouble, PayloadWords, ShortList, WaitingOn, waiting_on};
 
 /// Milliseconds since the Unix epoch.
 pub type Millis = i64;

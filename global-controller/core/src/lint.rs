@@ -9,7 +9,7 @@ use crate::claims::targets_of;
 use crate::tally::{Place, Tally};
 use crate::{
     Campaign, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberRecord, MemberStage, RolloutState, Run, Stage,
-    Target, Touched, Weight, is_recovering, went_back, words,
+    Target, TouchState, Weight, is_recovering, went_back, words,
 };
 
 /// Every invariant that the state breaks, in words; empty when it is sound.
@@ -237,7 +237,7 @@ fn lint_members<'a>(
             require(record.previous.is_some(), broken, || {
                 format!("{name} was touched with no previous state recorded")
             });
-            require(record.touched != Touched::No, broken, || {
+            require(record.touched != TouchState::No, broken, || {
                 format!("{name} was told to apply or to return and counts as untouched")
             });
         }

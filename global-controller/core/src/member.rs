@@ -25,7 +25,7 @@ pub struct MemberRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<Previous>,
     /// Tells if anything was applied since `previous` was observed.
-    pub touched: Touched,
+    pub touched: TouchState,
     /// Containers whose images were to be set since `previous` was observed: those that a return sets back.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub containers: BTreeSet<String>,
@@ -105,7 +105,7 @@ pub enum Silence {
 
 /// Tells if this rollout has changed a member since the rollout last succeeded or was rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Touched {
+pub enum TouchState {
     /// The rollout has certainly not changed the member: a newer observation replaces `previous`.
     No,
     /// The first `Apply` is out, and the agent may still answer that it applied nothing.
@@ -168,7 +168,7 @@ impl MemberRecord {
             run,
             stage: MemberStage::Planned,
             previous: None,
-            touched: Touched::No,
+            touched: TouchState::No,
             containers: BTreeSet::new(),
             silence: Silence::None,
             ready_since: None,
@@ -187,7 +187,7 @@ impl MemberRecord {
 
     /// True if the member was told to apply in some run, and no report has said that it was ever healthy there.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.touched != Touched::No && matches!(self.stage, MemberStage::Applying { .. })
+        self.touched != TouchState::No && matches!(self.stage, MemberStage::Applying { .. })
     }
 
     /// Makes the record speak of a run. What an older run recorded as previous state stays, unless a run has succeeded
@@ -200,10 +200,10 @@ impl MemberRecord {
         }
         if self.run <= settled && !self.stage.owes_return() && !self.is_unproven() {
             self.previous = None;
-            self.touched = Touched::No;
+            self.touched = TouchState::No;
             self.containers.clear();
-        } else if self.touched == Touched::Perhaps {
-            self.touched = Touched::Yes;
+        } else if self.touched == TouchState::Perhaps {
+            self.touched = TouchState::Yes;
         }
         self.run = number;
         self.stage = MemberStage::Planned;

@@ -8,7 +8,7 @@ use std::cell::OnceCell;
 use crate::campaign::Which;
 use crate::returns::{Returns, Way};
 use crate::tally::{Place, Tally, current_answer, trouble, troubles_of_return};
-use crate::{Inputs, Listed, MemberTrouble, RolloutState};
+use crate::{Inputs, MemberTrouble, RolloutState, ShortList};
 
 /// A rollout as it is looked at to tell people.
 pub(crate) struct Picture<'a> {
@@ -72,35 +72,35 @@ impl<'a> Picture<'a> {
     }
 
     /// Members of a campaign in a place.
-    pub fn names(&self, which: Which, place: Place) -> Listed<String> {
-        let Some(tally) = self.tally(which) else { return Listed::default() };
-        let first = tally.in_place(place).take(Listed::<String>::MOST).cloned().collect();
-        Listed { first, total: tally.count(place) }
+    pub fn names(&self, which: Which, place: Place) -> ShortList<String> {
+        let Some(tally) = self.tally(which) else { return ShortList::default() };
+        let first = tally.in_place(place).take(ShortList::<String>::MOST).cloned().collect();
+        ShortList { first, total: tally.count(place) }
     }
 
     /// Members of a campaign in a place, and what their agents say.
-    pub fn troubles(&self, which: Which, place: Place) -> Listed<MemberTrouble> {
-        let Some(campaign) = self.state.campaign(which) else { return Listed::default() };
-        let Listed { first, total } = self.names(which, place);
+    pub fn troubles(&self, which: Which, place: Place) -> ShortList<MemberTrouble> {
+        let Some(campaign) = self.state.campaign(which) else { return ShortList::default() };
+        let ShortList { first, total } = self.names(which, place);
         if matches!(place, Place::Returning | Place::GoingBack) {
-            return Listed { first: troubles_of_return(&first, self.inputs), total };
+            return ShortList { first: troubles_of_return(&first, self.inputs), total };
         }
         let said = |name: &String| {
             let stage = campaign.stage_of(&self.state.members, name);
             trouble(name, current_answer(&campaign.run, name, stage, self.inputs).map(|(_, report)| report))
         };
-        Listed { first: first.iter().map(said).collect(), total }
+        ShortList { first: first.iter().map(said).collect(), total }
     }
 
     /// Touched members on their way back.
-    pub fn returning_names(&self, way: Way) -> Listed<String> {
-        let first = self.returns().in_place(way).take(Listed::<String>::MOST).cloned().collect();
-        Listed { first, total: self.returns().count(way) }
+    pub fn returning_names(&self, way: Way) -> ShortList<String> {
+        let first = self.returns().in_place(way).take(ShortList::<String>::MOST).cloned().collect();
+        ShortList { first, total: self.returns().count(way) }
     }
 
     /// Touched members on their way back, and what their agents say.
-    pub fn returning(&self, way: Way) -> Listed<MemberTrouble> {
-        let Listed { first, total } = self.returning_names(way);
-        Listed { first: troubles_of_return(&first, self.inputs), total }
+    pub fn returning(&self, way: Way) -> ShortList<MemberTrouble> {
+        let ShortList { first, total } = self.returning_names(way);
+        ShortList { first: troubles_of_return(&first, self.inputs), total }
     }
 }

@@ -14,9 +14,9 @@ use crate::gates::{Metric, NO_REQUESTS, Rule, missing_source};
 use crate::manifests::patch_for;
 use crate::plan::order;
 use crate::waves::{current_weight, raise_limits, wave_end};
-use crate::{Desired, Inputs, Payload, Rollout, RolloutState, Run, WaitingOn, waiting_on, words};
+use crate::{DesiredState, Inputs, Payload, Rollout, RolloutState, Run, WaitingOn, waiting_on, words};
 
-pub use rehearsal::{Rehearsal, Rehearsed};
+pub use rehearsal::{Rehearsal, RehearsalOutcome};
 
 /// Number of the run that is looked at; no other one plays a part.
 const RUN: i64 = 1;
@@ -137,7 +137,7 @@ fn before_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -
     let mut fresh = RolloutState::new(&rollout.name, &rollout.uid);
     fresh.header.quarantine.clone_from(&state.header.quarantine);
     fresh.header.runs_started = state.header.runs_started;
-    let desired = Desired::Present { rollout: Arc::clone(rollout) };
+    let desired = DesiredState::Present { rollout: Arc::clone(rollout) };
     let waiting = waiting_on(&fresh, &Inputs { desired, ..inputs.clone() });
     waiting.filter(|waiting| *waiting != WaitingOn::Decision).map(|waiting| waiting.status(&state.header.name))
 }

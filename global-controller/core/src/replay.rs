@@ -1,7 +1,7 @@
 //! Replay of decisions: what each was taken on is recorded, so that it can be taken again and must come out the same.
 //!
 //! A decision is a function of the state before it and of its [`Inputs`]. The state is the outcome of the decision
-//! before, so a chain of decisions needs it only once: a record is either a [`Recorded::Base`], complete, or the
+//! before, so a chain of decisions needs it only once: a record is either a [`RecordedInputs::Base`], complete, or the
 //! [`InputsDiff`] from the decision before it. What a decision's own commit changes of its inputs (its assignments, its
 //! claims) is foreseen ([`Inputs::follow`]) and not written down again, so that a record is as large as the news that
 //! led to it.
@@ -23,7 +23,7 @@ use crate::{Decision, Inputs, MemberRecord, RolloutState};
 /// The record of what a decision was taken on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "kind")]
-pub enum Recorded {
+pub enum RecordedInputs {
     /// A complete record.
     Base {
         /// The state before the decision.
@@ -39,13 +39,13 @@ pub enum Recorded {
     /// Nothing was recorded: the decision can't be replayed, nor can those that follow before the next base.
     NotReplayable {
         /// The reason for which nothing was recorded.
-        why: Unrecorded,
+        why: RecordingGap,
     },
 }
 
 /// The reason for which the inputs of a decision were not recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unrecorded {
+pub enum RecordingGap {
     /// The inputs are larger than a record may be.
     TooLarge,
 }

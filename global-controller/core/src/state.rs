@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crds::Revision;
 use serde::{Deserialize, Serialize};
 
-use crate::actions::Handled;
+use crate::actions::ActionLog;
 use crate::alerts::Alerts;
 use crate::campaign::Which;
 use crate::gates::{OpenGate, OpenTrial};
@@ -70,8 +70,8 @@ pub struct Header {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catch_up_held_for: Option<String>,
     /// The outcomes of the last actions of people: none is applied twice.
-    #[serde(default, skip_serializing_if = "Handled::is_empty")]
-    pub handled: Handled,
+    #[serde(default, skip_serializing_if = "ActionLog::is_empty")]
+    pub handled: ActionLog,
     /// Rollouts that hold members which this one means, as last announced: its runs go on without these members.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub contested_with: BTreeSet<String>,
@@ -163,7 +163,7 @@ impl RolloutState {
     /// True if a member runs, or may run, something else than it did before this rollout.
     pub(crate) fn is_touched(&self, record: &MemberRecord) -> bool {
         let unsettled = record.run > self.header.settled_run || record.stage.owes_return() || record.is_unproven();
-        record.touched != crate::Touched::No && unsettled
+        record.touched != crate::TouchState::No && unsettled
     }
 
     /// The latest run, while its members are going back.

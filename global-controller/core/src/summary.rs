@@ -14,7 +14,8 @@ use crate::tally::trouble;
 use crate::waiting::{catch_up_hold, choose};
 use crate::waves::current_weight;
 use crate::{
-    Basis, Campaign, Desired, Inputs, MemberStage, MemberTrouble, RefusedBy, RolloutState, Run, Stage, WaitingOn, words,
+    Basis, Campaign, DesiredState, Inputs, MemberStage, MemberTrouble, RefusedBy, RolloutState, Run, Stage, WaitingOn,
+    words,
 };
 
 /// Most members listed in a status, whatever the size of the fleet.
@@ -154,10 +155,10 @@ impl View<'_> {
     fn current_run(&self) -> Option<&Run> {
         let run = self.state().run().filter(|run| !run.gives_way())?;
         match &self.inputs().desired {
-            Desired::Present { rollout } => {
+            DesiredState::Present { rollout } => {
                 rollout.payload.as_ref().filter(|payload| payload.revision == run.revision).map(|_| run)
             }
-            Desired::Invalid { .. } | Desired::Deleted { .. } => Some(run),
+            DesiredState::Invalid { .. } | DesiredState::Deleted { .. } => Some(run),
         }
     }
 

@@ -70,7 +70,7 @@ impl Concern {
 }
 
 impl Problem {
-    /// The same problem, with the names of those among `members` that it is about.
+    /// This problem, with the names of those among `members` that it is about.
     #[must_use]
     pub fn naming(&self, members: &Map<MemberFacts>) -> Self {
         if !matches!(self.concern, Concern::Members(_)) {

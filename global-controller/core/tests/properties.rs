@@ -11,7 +11,7 @@ use crds::{ActionKind, GateMode, Intent, Outcome};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
-use rollout_core::{Answer, MemberStage, Reachability, Stage, Touched, WaitingOn};
+use rollout_core::{Answer, MemberStage, Reachability, Stage, TouchState, WaitingOn};
 
 use world::measures::{configured, of_thousand, one, silence};
 use world::{Spec, World, images};
@@ -307,8 +307,8 @@ impl Story {
                 self.obey(&member);
                 match before {
                     Some(report) => self.world.reports.insert(member, report),
-                    None => self.world.reports.remove(&member),
-                };
+                    None => drop(self.world.reports.remove(&member)),
+                }
             }
             Happening::Say(member, outcome) => {
                 let member = name(member);
@@ -515,11 +515,11 @@ impl Story {
     fn check_previous(&mut self) {
         // An unanswered Apply that was superseded counts as touched. Where it was not carried out, nobody can tell
         // any more whether something else that runs there now came before it or after.
-        let touched = self.world.state.members.iter().filter(|(_, record)| record.touched == Touched::Yes);
+        let touched = self.world.state.members.iter().filter(|(_, record)| record.touched == TouchState::Yes);
         self.exempt.extend(touched.map(|(member, _)| member.clone()).filter(|member| !self.first.contains_key(member)));
         for (member, first) in &self.first {
             let Some(record) = self.world.state.members.get(member) else { continue };
-            let told = record.run > self.world.state.header.settled_run && record.touched == Touched::Yes;
+            let told = record.run > self.world.state.header.settled_run && record.touched == TouchState::Yes;
             if told && !self.exempt.contains(member) {
                 let previous = record.previous.as_ref().map(|previous| &previous.images);
                 assert_eq!(previous, Some(first), "{member} lost what it ran before");

@@ -66,7 +66,7 @@ pub(crate) enum Command {
         timeout: Duration,
     },
     /// Says what a rollout would do, before it is applied, and how its gates would have done in the past
-    Plan(Planned),
+    Plan(PlanArguments),
     /// Says what a rollout waits for and what can be done
     Explain {
         /// Name of the rollout
@@ -100,7 +100,7 @@ pub(crate) enum Command {
         undo: UndoTo,
     },
     /// Says whether you may do something in a namespace of the members: yes, or no with exit code 1
-    CanI(Asked),
+    CanI(RightArguments),
     /// Lets a cluster join the fleet, or join again: brings the agent there, with a certificate
     Enroll(Newcomer),
     /// Opens a way to the dashboard, until it is interrupted
@@ -128,7 +128,7 @@ pub(crate) enum Command {
         #[arg(add = ArgValueCandidates::new(rollouts))]
         name: String,
         #[command(flatten)]
-        act: Reasoned,
+        act: ActionWithReason,
     },
     /// Tries again what failed: a payload that was rolled back, or the members that failed
     Retry {
@@ -139,7 +139,7 @@ pub(crate) enum Command {
         #[arg(long)]
         catch_up: bool,
         #[command(flatten)]
-        act: Reasoned,
+        act: ActionWithReason,
     },
     /// Stops new work and the clock of a pause (spec.paused: true)
     Pause {
@@ -152,7 +152,7 @@ pub(crate) enum Command {
         /// Name of any rollout on the hub
         name: String,
         #[command(flatten)]
-        act: Reasoned,
+        act: ActionWithReason,
     },
     /// Prints the script with which kubectl completes these commands. For the program itself: source <(COMPLETE=bash
     /// kubectl-clusterrollout), or zsh, fish, elvish, powershell
@@ -181,7 +181,7 @@ pub(crate) enum Command {
 /// The rollout or the files to be planned.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["name", "filename", "kustomize"])))]
-pub(crate) struct Planned {
+pub(crate) struct PlanArguments {
     /// Name of a rollout on the hub, for example one that was created paused
     #[arg(add = ArgValueCandidates::new(rollouts))]
     pub name: Option<String>,
@@ -237,7 +237,7 @@ pub(crate) struct Controller {
 /// The right that is asked for.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("place").required(true).multiple(true).args(["namespaces", "kinds", "rollout"]))]
-pub(crate) struct Asked {
+pub(crate) struct RightArguments {
     /// Verb of the right: deploy covers creating, changing, pausing and deleting rollouts
     #[arg(value_enum)]
     pub verb: Verb,
@@ -350,7 +350,7 @@ pub(crate) struct Act {
 
 /// An action that needs a reason.
 #[derive(Debug, Args)]
-pub(crate) struct Reasoned {
+pub(crate) struct ActionWithReason {
     /// Reason, for those who look later; 1 to 1024 characters
     #[arg(long)]
     pub why: String,

@@ -7,11 +7,11 @@ use anyhow::Result;
 use crds::Places;
 use people::Hub;
 
-use crate::arguments::Asked;
+use crate::arguments::RightArguments;
 
 /// Asks the hub, place by place, and says what it answers.
-pub(crate) async fn run(hub: &Hub, asked: Asked) -> Result<ExitCode> {
-    let Asked { verb, namespaces, kinds, rollout } = asked;
+pub(crate) async fn run(hub: &Hub, asked: RightArguments) -> Result<ExitCode> {
+    let RightArguments { verb, namespaces, kinds, rollout } = asked;
     let mut places = match rollout {
         Some(name) => Places::of(&hub.rollout(&name).await?.spec),
         None => Places::default(),

@@ -7,7 +7,7 @@ use people::Hub;
 
 use crate::arguments::Connection;
 
-/// The hub of a kubeconfig; nothing is asked yet.
+/// Makes a client for the hub of a kubeconfig; sends no request.
 pub(crate) async fn connect(connection: &Connection) -> Result<Hub> {
     let Connection { kubeconfig, context, as_user, as_groups } = connection;
     let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };

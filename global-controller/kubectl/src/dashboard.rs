@@ -21,7 +21,7 @@ use people::{Hub, page};
 use tokio::net::TcpListener;
 
 use crate::arguments::{Connection, Controller};
-use crate::reach::{Reached, reach};
+use crate::reach::{ControllerAddress, reach};
 
 /// The pause before another way is tried when the pod behind the present one is gone.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const COOKIE: &str = "rollout-page";
 /// Bytes of the secret.
 const SECRET_BYTES: usize = 16;
 
-/// What every request needs.
+/// The state that all requests share.
 #[derive(Clone)]
 struct Server {
     /// The controller, as it is reached at the moment.
@@ -42,7 +42,7 @@ struct Server {
 
 /// Says where the page is, and serves it until it is interrupted.
 pub(crate) async fn run(hub: Hub, connection: &Connection, controller: &Controller, port: u16) -> Result<()> {
-    let Reached { url, forward: mut way } = reach(connection, controller).await?;
+    let ControllerAddress { url, forward: mut way } = reach(connection, controller).await?;
     let listener = TcpListener::bind(("127.0.0.1", port)).await.with_context(|| format!("port {port} can't be had"))?;
     let port = listener.local_addr()?.port();
     let controllers = Arc::new(RwLock::new(client(&url)?));

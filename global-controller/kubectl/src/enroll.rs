@@ -1,6 +1,6 @@
 //! The command `enroll`: a cluster joins the fleet.
 //!
-//! The hub gets a `MemberCluster`, and makes a token for it that counts once and ends after an hour. The cluster gets the
+//! The hub gets a `MemberCluster`, and makes a token for it that works once and expires after an hour. The cluster gets the
 //! agent, and a Secret with the token, the hub's address and the authority that the hub's certificate must be of. Each
 //! is done with the user's own rights there.
 
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::{Connection, Newcomer};
 use crate::enroll_hosted;
-use crate::kubectl::{fed, kubectl, printed};
+use crate::kubectl::{kubectl, printed, run_with_input};
 
 /// The agent as it is installed without any value: generated from its chart.
 pub(crate) const AGENT: &str = include_str!("../../../deploy/member/install.yaml");
@@ -86,7 +86,7 @@ impl Join {
         let data = map.and_then(|map| map.data).with_context(|| {
             format!(
                 "the hub has no ConfigMap {namespace}/{JOIN_CONFIG_MAP}, which a running controller makes: look at its pods \
-                 there. One whose certificates others make has none: see deploy/README.md"
+                 there. A controller with certificates from elsewhere makes none: see deploy/README.md"
             )
         })?;
         let told = |key: &str| data.get(key).filter(|text| !text.is_empty()).cloned();
@@ -143,7 +143,7 @@ async fn create_member(hub: &Hub, newcomer: &Newcomer, connection: Option<crds::
         let mut patch = json!({"metadata": {"labels": member.metadata.labels}});
         if let Some(connection) = connection {
             patch["spec"] = json!({"connection": connection});
-            // That of the agent which it had.
+            // The endpoint of its former agent is cleared.
             patch["spec"]["connection"]["endpoint"] = Value::Null;
         }
         let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
@@ -152,7 +152,7 @@ async fn create_member(hub: &Hub, newcomer: &Newcomer, connection: Option<crds::
     Ok(())
 }
 
-/// A token of a new account; those of an earlier attempt end with the account before.
+/// A token of a new account; those of an earlier attempt become invalid with their account.
 async fn token(hub: &Hub, name: &str) -> Result<String> {
     let accounts: Api<ServiceAccount> = Api::namespaced(hub.client(), ENROLMENT_NAMESPACE);
     let rights = || {
@@ -213,7 +213,7 @@ pub(crate) async fn apply(member: &Connection, text: &str) -> Result<()> {
     let mut command = kubectl(member);
     command.args(["apply", "--server-side", "--force-conflicts", "--filename=-"]);
     command.arg(format!("--field-manager={FIELD_MANAGER}"));
-    let output = fed(command, text.as_bytes()).await?;
+    let output = run_with_input(command, text.as_bytes()).await?;
     printed(&output).map(drop).map_err(|words| anyhow!("the cluster refuses the agent: {words}"))
 }
 

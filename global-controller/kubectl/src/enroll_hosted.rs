@@ -22,8 +22,8 @@ const ACCOUNT: &str = "cluster-agent";
 const TOKEN: &str = "cluster-agent-hosted";
 /// The template by which kubectl prints it, once it is there.
 const TEMPLATE: &str = "--output=go-template={{with .data}}{{base64decode .token}}{{end}}";
-/// Looks for the token, a second apart: the cluster's controllers make it at once.
-const LOOKS: usize = 30;
+/// The number of attempts to read the token, a second apart: the cluster's controllers make it at once.
+const ATTEMPTS: usize = 30;
 
 /// Brings account, kubeconfig and token to where they belong; returns the connection for the `MemberCluster`.
 pub(crate) async fn prepare(hub: &Hub, member: &Connection, newcomer: &Newcomer) -> Result<crds::Connection> {
@@ -55,7 +55,7 @@ pub(crate) async fn prepare(hub: &Hub, member: &Connection, newcomer: &Newcomer)
     Ok(crds::Connection { connection_type: ConnectionType::Kubeconfig, kubeconfig, endpoint: None })
 }
 
-/// The cluster's entry in the user's kubeconfig, with all that it names in itself.
+/// The cluster's entry in the user's kubeconfig, with the files that it names embedded.
 async fn address(member: &Connection) -> Result<Value> {
     let output = kubectl(member).args(["config", "view", "--raw", "--flatten", "--minify", "--output=json"]).output();
     let output = output.await.context(MISSING)?;
@@ -63,7 +63,9 @@ async fn address(member: &Connection) -> Result<Value> {
     let kubeconfig: Value = serde_json::from_slice(text).context("kubectl prints a kubeconfig that can't be read")?;
     let cluster = kubeconfig["clusters"][0]["cluster"].clone();
     if let Some(proxy) = cluster.get("proxy-url") {
-        bail!("your way to the cluster goes through a proxy ({proxy}), and hosts take none: give it an agent instead");
+        bail!(
+            "your way to the cluster goes through a proxy ({proxy}), and hosts support no proxy: give it an agent instead"
+        );
     }
     Ok(cluster)
 }
@@ -88,7 +90,7 @@ fn account(namespace: &str) -> Result<String> {
 }
 
 async fn token(member: &Connection, namespace: &str) -> Result<String> {
-    for _ in 0..LOOKS {
+    for _ in 0..ATTEMPTS {
         let get = ["--namespace", namespace, "get", "secret", TOKEN, TEMPLATE];
         let output = kubectl(member).args(get).output().await.context(MISSING)?;
         let token = printed(&output).map_err(|words| anyhow!("the token can't be read: {words}"))?;

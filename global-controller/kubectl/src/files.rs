@@ -9,7 +9,7 @@ use crds::{ClusterScopeRollout, Manifest, MemberCluster};
 use serde_json::Value;
 
 use crate::arguments::{Connection, Files};
-use crate::kubectl::{MISSING, fed, kubectl, printed};
+use crate::kubectl::{MISSING, kubectl, printed, run_with_input};
 use crate::refusal;
 
 /// Longest time that kubectl may take to have the hub try one object. Reading has no limit: a person may be typing.
@@ -24,7 +24,7 @@ const RIGHTS: &str = "a plan of a file needs the rights of kubectl apply, as the
 
 /// The objects in files, as the hub would have them once they are applied.
 #[derive(Debug, Default)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedObjects {
     pub rollouts: Vec<ClusterScopeRollout>,
     pub members: Vec<MemberCluster>,
     /// The objects that can't be read, or are refused, in words: kubectl apply goes on with all else, too.
@@ -32,10 +32,10 @@ pub(crate) struct Applied {
 }
 
 /// Reads the files, and has the hub try each object of ours in them. Objects of other kinds are no part of a plan.
-pub(crate) async fn applied(connection: &Connection, files: &Files) -> Result<Applied> {
+pub(crate) async fn applied(connection: &Connection, files: &Files) -> Result<AppliedObjects> {
     let (objects, unread) = read(connection, files).await?;
     let (ours, others): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_ours);
-    let mut applied = Applied { refused: unread.into_iter().collect(), ..Applied::default() };
+    let mut applied = AppliedObjects { refused: unread.into_iter().collect(), ..AppliedObjects::default() };
     for object in ours {
         let tried = match attempt(connection, files, &object).await {
             Ok(tried) => tried,
@@ -96,7 +96,7 @@ async fn attempt(connection: &Connection, files: &Files, manifest: &Manifest) ->
     command.args(files.force_conflicts.then_some("--force-conflicts"));
     command.args(files.field_manager.iter().map(|manager| format!("--field-manager={manager}")));
     let text = serde_json::to_vec(manifest).context("failed to write the object as JSON")?;
-    let answer = tokio::time::timeout(DEADLINE, fed(command, &text)).await;
+    let answer = tokio::time::timeout(DEADLINE, run_with_input(command, &text)).await;
     let output = answer.map_err(|_| anyhow!("the hub did not answer within {} s", DEADLINE.as_secs()))??;
     match printed(&output) {
         Ok(printed) => serde_json::from_slice(printed).context("what kubectl has printed can't be read"),

@@ -26,7 +26,7 @@ pub(crate) fn kubectl(connection: &Connection) -> Command {
 }
 
 /// Runs a command with this input.
-pub(crate) async fn fed(mut command: Command, input: &[u8]) -> Result<Output> {
+pub(crate) async fn run_with_input(mut command: Command, input: &[u8]) -> Result<Output> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context(MISSING)?;
     let stdin = child.stdin.take();

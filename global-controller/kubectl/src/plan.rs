@@ -9,18 +9,18 @@ use crds::{BackTest, BackTestedGate, MeasuredFrom, PlanAnswer, PlanRequest, Plan
 use kube::ResourceExt as _;
 use people::Hub;
 
-use crate::arguments::{Connection, Format, Planned};
+use crate::arguments::{Connection, Format, PlanArguments};
 use crate::controller;
-use crate::files::{self, Applied};
+use crate::files::{self, AppliedObjects};
 use crate::output::{self, aligned};
 use crate::reach::reach;
 
 /// Names that are shown of those that a step adds.
 const MAX_NAMES: usize = 5;
 
-pub(crate) async fn run(hub: &Hub, connection: &Connection, planned: &Planned) -> Result<()> {
-    let Applied { rollouts, members, mut refused } = match &planned.name {
-        Some(name) => Applied { rollouts: vec![hub.rollout(name).await?], ..Applied::default() },
+pub(crate) async fn run(hub: &Hub, connection: &Connection, planned: &PlanArguments) -> Result<()> {
+    let AppliedObjects { rollouts, members, mut refused } = match &planned.name {
+        Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
         None => files::applied(connection, &planned.files).await?,
     };
     let back_test_seconds = planned.back_test.map(|time| i64::try_from(time.as_secs())).transpose()?;

@@ -16,22 +16,22 @@ use crate::kubectl::{MISSING, kubectl};
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The address of a controller, which is there as long as this lives.
-pub(crate) struct Reached {
+pub(crate) struct ControllerAddress {
     pub url: String,
     /// kubectl, which forwards the port; none where the user has named a URL.
     pub forward: Option<Child>,
 }
 
 /// Finds a way to a controller, to any free port of this machine.
-pub(crate) async fn reach(connection: &Connection, controller: &Controller) -> Result<Reached> {
+pub(crate) async fn reach(connection: &Connection, controller: &Controller) -> Result<ControllerAddress> {
     match &controller.url {
-        Some(url) => Ok(Reached { url: url.clone(), forward: None }),
+        Some(url) => Ok(ControllerAddress { url: url.clone(), forward: None }),
         None => forward(connection, controller, 0).await,
     }
 }
 
 /// Forwards a port of this machine, any that is free if it is 0.
-pub(crate) async fn forward(connection: &Connection, controller: &Controller, port: u16) -> Result<Reached> {
+pub(crate) async fn forward(connection: &Connection, controller: &Controller, port: u16) -> Result<ControllerAddress> {
     let local = if port == 0 { String::new() } else { port.to_string() };
     let mut command = kubectl(connection);
     command.args(["port-forward", "--address=127.0.0.1", "--namespace", &controller.namespace]);
@@ -47,7 +47,7 @@ pub(crate) async fn forward(connection: &Connection, controller: &Controller, po
         // Each connection prints a line, and must find somebody who reads it.
         let url = format!("http://{address}");
         tokio::spawn(async move { tokio::io::copy(&mut lines, &mut tokio::io::sink()).await });
-        return Ok(Reached { url, forward: Some(child) });
+        return Ok(ControllerAddress { url, forward: Some(child) });
     }
     let way_out = "name a controller's URL with --controller";
     if read.is_err() {

@@ -23,39 +23,39 @@ const HOSTED_WINDOW: u32 = 256 * 1024;
 
 /// A client for servers of one role. Requests have no deadline of their own: each caller sets it.
 pub fn client(identity: &Arc<Identity>, server: Role) -> Result<reqwest::Client, Error> {
-    Ok(with_certificate(identity, Wanted { role: server, name: None }, None)?.build()?)
+    Ok(with_certificate(identity, WantedServer { role: server, name: None }, None)?.build()?)
 }
 
 /// A client for replicas behind a proxy, an URL such as `http://proxy:3128`. The proxy sees only whom we talk to: it is
 /// asked to CONNECT.
 pub fn client_through(identity: &Arc<Identity>, proxy: Option<&str>) -> Result<reqwest::Client, Error> {
-    Ok(with_certificate(identity, Wanted { role: Role::Replica, name: None }, proxy)?.build()?)
+    Ok(with_certificate(identity, WantedServer { role: Role::Replica, name: None }, proxy)?.build()?)
 }
 
 /// A client as [`client_through`] makes it, for a host: all its members share a connection. The window of the whole
 /// connection is that of all streams together, so a member whose stream is not read keeps no other one waiting.
 pub fn client_for_host(identity: &Arc<Identity>, proxy: Option<&str>) -> Result<reqwest::Client, Error> {
-    let builder = with_certificate(identity, Wanted { role: Role::Replica, name: None }, proxy)?;
+    let builder = with_certificate(identity, WantedServer { role: Role::Replica, name: None }, proxy)?;
     let builder = builder.http2_initial_stream_window_size(HOSTED_WINDOW);
     Ok(builder.http2_initial_connection_window_size(HOSTED_WINDOW * MAX_HOSTED).build()?)
 }
 
 /// A client for the webhook of one member: another member's server is refused, wherever it listens.
 pub fn client_of_member(identity: &Arc<Identity>, name: &str) -> Result<reqwest::Client, Error> {
-    Ok(with_certificate(identity, Wanted { role: Role::Member, name: Some(name.to_owned()) }, None)?.build()?)
+    Ok(with_certificate(identity, WantedServer { role: Role::Member, name: Some(name.to_owned()) }, None)?.build()?)
 }
 
 /// A client without a certificate, for replicas of these authorities (PEM), perhaps through a proxy.
 pub fn stranger(replicas: &[u8], proxy: Option<&str>) -> Result<reqwest::Client, Error> {
     let anchors = Anchors::of("the replicas' authorities", replicas)?;
-    let wanted = Wanted { role: Role::Replica, name: None };
+    let wanted = WantedServer { role: Role::Replica, name: None };
     let builder = builder(ServerVerifier { trust: Trust::Fixed(anchors.roots), wanted })?;
     Ok(built(builder.with_no_client_auth(), proxy)?.build()?)
 }
 
 fn with_certificate(
     identity: &Arc<Identity>,
-    wanted: Wanted,
+    wanted: WantedServer,
     proxy: Option<&str>,
 ) -> Result<reqwest::ClientBuilder, Error> {
     let builder = builder(ServerVerifier { trust: Trust::Identity(Arc::clone(identity)), wanted })?;
@@ -93,7 +93,7 @@ fn built(mut config: ClientConfig, proxy: Option<&str>) -> Result<reqwest::Clien
 
 /// The server that is wanted.
 #[derive(Debug)]
-struct Wanted {
+struct WantedServer {
     role: Role,
     /// Its name; none: any of the role.
     name: Option<String>,
@@ -108,7 +108,7 @@ enum Trust {
 #[derive(Debug)]
 struct ServerVerifier {
     trust: Trust,
-    wanted: Wanted,
+    wanted: WantedServer,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -120,7 +120,7 @@ impl ServerCertVerifier for ServerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Wanted { role, name } = &self.wanted;
+        let WantedServer { role, name } = &self.wanted;
         let roots = match &self.trust {
             Trust::Identity(identity) => Arc::clone(&identity.present()?.anchors(*role).roots),
             Trust::Fixed(roots) => Arc::clone(roots),

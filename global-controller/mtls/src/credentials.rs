@@ -45,7 +45,7 @@ pub enum Error {
 /// The authorities that are trusted, as certificates in PEM: who is a replica must be of one of `replicas`, who is a
 /// member or a host of one of `members`. Without any, nobody is trusted to have that role.
 #[derive(Clone, Copy, Debug)]
-pub struct Trusted<'a> {
+pub struct TrustedAuthorities<'a> {
     /// The authorities of replicas.
     pub replicas: &'a [u8],
     /// The authorities of members.
@@ -105,11 +105,11 @@ impl Credentials {
         if certificates("the authority's file", authority)?.is_empty() {
             return Err(Error::Empty { what: "the authority's file" });
         }
-        Self::with_trusted(Trusted { replicas: authority, members: authority }, certificate, key)
+        Self::with_trusted(TrustedAuthorities { replicas: authority, members: authority }, certificate, key)
     }
 
     /// Parses a certificate and its key from PEM, with authorities of each role.
-    pub fn with_trusted(trusted: Trusted<'_>, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
+    pub fn with_trusted(trusted: TrustedAuthorities<'_>, certificate: &[u8], key: &[u8]) -> Result<Self, Error> {
         let what = "the certificate's file";
         let chain = certificates(what, certificate)?;
         let leaf = chain.first().ok_or(Error::Empty { what })?;

@@ -24,7 +24,7 @@ mod serve;
 pub use authority::{Authority, Error as AuthorityError, Request, new_key, request};
 pub use bodies::{Bodies, gather};
 pub use client::{client, client_for_host, client_of_member, client_through, stranger};
-pub use credentials::{Credentials, Error, Trusted};
+pub use credentials::{Credentials, Error, TrustedAuthorities};
 pub use identity::Identity;
 pub use open_files::raise as raise_open_files;
 pub use peer::{HOST_ORGANIZATION, MEMBER_ORGANIZATION, Peer, REPLICA_ORGANIZATION, Role};

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::{Extension, Router, response::IntoResponse as _, routing::get};
 use mutual_tls::{
-    Credentials, Identity, LastAnswer, Peer, Reason, Refusals, Request, Role, Routes, Trusted, client,
+    Credentials, Identity, LastAnswer, Peer, Reason, Refusals, Request, Role, Routes, TrustedAuthorities, client,
     client_of_member, client_through, new_key, request, serve, serve_all, stranger,
 };
 use rcgen::{
@@ -143,7 +143,7 @@ impl Authorities {
         let key = new_key().unwrap();
         let asked = Request::parse(&request(&key, &peer.name).unwrap()).unwrap();
         let certificate = self.of(signer).sign(&asked, peer, SystemTime::now(), life).unwrap();
-        let trusted = Trusted {
+        let trusted = TrustedAuthorities {
             replicas: self.replicas.certificate().as_bytes(),
             members: self.members.certificate().as_bytes(),
         };

@@ -1,4 +1,4 @@
-//! What people do to rollouts, each with that person's own credentials: so the hub's RBAC decides, and its audit log knows
+//! The actions of people on rollouts, each with that person's own credentials: so the hub's RBAC decides, and its audit log knows
 //! who it was. The command line and the dashboard's buttons do the same things through here.
 //!
 //! A pause and an undo change the rollout. What concerns one run (approve, abort, retry, resume) is a `RolloutAction`,

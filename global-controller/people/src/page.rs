@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const MAX_BODY_BYTES: usize = 2 * 1024 * 1024;
 
 /// The reason why something was not done, in words for the person.
-type Refused = (StatusCode, String);
+type PressRefusal = (StatusCode, String);
 
 /// The person who looks at the page.
 #[derive(Debug, Serialize)]
@@ -49,7 +49,7 @@ enum Button {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Pressed {
+struct ButtonPress {
     rollout: String,
     button: Button,
     /// Run and step that the person saw.
@@ -63,7 +63,7 @@ struct Pressed {
 }
 
 #[derive(Debug, Serialize)]
-struct Done {
+struct PressAnswer {
     message: String,
 }
 
@@ -76,14 +76,17 @@ pub fn routes() -> Router {
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
 }
 
-async fn me(person: Option<Extension<Hub>>) -> Result<Json<Me>, Refused> {
+async fn me(person: Option<Extension<Hub>>) -> Result<Json<Me>, PressRefusal> {
     let Some(Extension(hub)) = person else { return Ok(Json(Me { user: None })) };
     let user = hub.who().await.map_err(|error| (StatusCode::UNAUTHORIZED, format!("{error:#}")))?;
     Ok(Json(Me { user: Some(user) }))
 }
 
 /// The verbs that the person has on a rollout.
-async fn rights(person: Option<Extension<Hub>>, Path(name): Path<String>) -> Result<Json<Vec<&'static str>>, Refused> {
+async fn rights(
+    person: Option<Extension<Hub>>,
+    Path(name): Path<String>,
+) -> Result<Json<Vec<&'static str>>, PressRefusal> {
     let Some(Extension(hub)) = person else { return Ok(Json(Vec::new())) };
     let unanswered = |error: anyhow::Error| (StatusCode::BAD_GATEWAY, format!("{error:#}"));
     let places = Places::of(&hub.rollout(&name).await.map_err(unanswered)?.spec);
@@ -103,8 +106,8 @@ async fn rights(person: Option<Extension<Hub>>, Path(name): Path<String>) -> Res
 async fn press(
     person: Option<Extension<Hub>>,
     headers: HeaderMap,
-    Json(pressed): Json<Pressed>,
-) -> Result<Json<Done>, Refused> {
+    Json(pressed): Json<ButtonPress>,
+) -> Result<Json<PressAnswer>, PressRefusal> {
     if !headers.contains_key(PAGE_HEADER) {
         return Err((
             StatusCode::FORBIDDEN,
@@ -118,11 +121,11 @@ async fn press(
         ));
     };
     let message = act(&hub, pressed).await.map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("{error:#}")))?;
-    Ok(Json(Done { message }))
+    Ok(Json(PressAnswer { message }))
 }
 
-async fn act(hub: &Hub, pressed: Pressed) -> Result<String> {
-    let Pressed { rollout: name, button, run, step, why, payload } = pressed;
+async fn act(hub: &Hub, pressed: ButtonPress) -> Result<String> {
+    let ButtonPress { rollout: name, button, run, step, why, payload } = pressed;
     let rollout = hub.rollout(&name).await?;
     let at = rollout.status.as_ref().map_or((0, 0), |status| (status.run, status.step));
     let deed = match button {

@@ -162,10 +162,10 @@ pub enum Health {
 }
 
 /// A reply as it came, and what it says about the server.
-pub type Judged = (Reply, Health);
+pub type JudgedReply = (Reply, Health);
 
 /// Reads an HTTP answer that has come whole.
-pub fn interpret(status: u16, body: &[u8]) -> Judged {
+pub fn interpret(status: u16, body: &[u8]) -> JudgedReply {
     let parsed = serde_json::from_slice::<Envelope>(body);
     match parsed {
         Ok(Envelope::Success { data, reserve }) if (200..300).contains(&status) => {
@@ -260,7 +260,7 @@ fn of_range(series: RangeVector) -> (Labels, Vec<(i64, f64)>) {
     (labels.into_iter().collect(), samples.iter().map(|sample| (at(sample.timestamp()), sample.value())).collect())
 }
 
-fn of_error(status: u16, error: &PrometheusError) -> Judged {
+fn of_error(status: u16, error: &PrometheusError) -> JudgedReply {
     let words = || kept(error.message());
     match error.error_type() {
         PrometheusErrorType::BadData | PrometheusErrorType::Execution => {
@@ -272,7 +272,7 @@ fn of_error(status: u16, error: &PrometheusError) -> Judged {
     }
 }
 
-fn of_status(status: u16, words: String) -> Judged {
+fn of_status(status: u16, words: String) -> JudgedReply {
     let health = if status >= 500 { Health::Ill } else { Health::Well };
     (Reply::failed(Failure::Http { status, words }), health)
 }
@@ -293,7 +293,7 @@ mod tests {
     #![allow(clippy::panic)]
     use super::*;
 
-    fn vector(series: &str) -> Judged {
+    fn vector(series: &str) -> JudgedReply {
         let body = format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{series}]}}}}"#);
         interpret(200, body.as_bytes())
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use prometheus_http_query::{Client, Error as QueryError, InstantQueryBuilder, RangeQueryBuilder};
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 
-use crate::answer::{Failure, Health, Judged, Reply, interpret, kept, with_causes};
+use crate::answer::{Failure, Health, JudgedReply, Reply, interpret, kept, with_causes};
 
 /// Largest answer that is read: one series for each of ten thousand members takes a third of it.
 const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024;
@@ -58,7 +58,7 @@ pub async fn ask(
     authorization: Option<HeaderValue>,
     question: Question<'_>,
     limit: Duration,
-) -> Judged {
+) -> JudgedReply {
     let client = match Client::from(client, address) {
         Ok(client) => client,
         Err(error) => {
@@ -134,7 +134,7 @@ fn theirs(limit: Duration) -> i64 {
 }
 
 /// Sends the question by POST, as queries may be long, or by GET to servers that take no other; reads the answer whole.
-async fn exchange(query: impl Exchange, authorization: Option<HeaderValue>, limit: Duration) -> Judged {
+async fn exchange(query: impl Exchange, authorization: Option<HeaderValue>, limit: Duration) -> JudgedReply {
     let query = NOTHING_PARTIAL.into_iter().fold(query.given_up_after(theirs(limit)), Exchange::with);
     let query = match authorization {
         Some(value) => query.authorized(value),
@@ -168,7 +168,7 @@ async fn read(mut answer: reqwest::Response) -> Result<Option<Vec<u8>>, reqwest:
     Ok(Some(body))
 }
 
-fn broken(error: &QueryError) -> Judged {
+fn broken(error: &QueryError) -> JudgedReply {
     let inner = match error {
         QueryError::Client(error) => error.inner(),
         _ => None,

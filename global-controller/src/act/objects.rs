@@ -19,9 +19,9 @@ const MAX_KEPT: usize = 32;
 /// Payloads that were sent lately. They are immutable, so none grows stale; one whose objects are not known is not
 /// kept, as it may be written again with them.
 #[derive(Debug, Default)]
-pub(crate) struct Kept(Mutex<BTreeMap<(String, Revision), Arc<FullPayload>>>);
+pub(crate) struct PayloadCache(Mutex<BTreeMap<(String, Revision), Arc<FullPayload>>>);
 
-impl Kept {
+impl PayloadCache {
     fn get(&self, of: &(String, Revision)) -> Option<Arc<FullPayload>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(of).cloned()
     }

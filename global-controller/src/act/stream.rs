@@ -93,7 +93,7 @@ fn on_hub(
 }
 
 /// The agent hung up, or should go to another replica.
-struct Ended;
+struct StreamEnd;
 
 struct Stream<'a> {
     world: &'a World,
@@ -110,7 +110,7 @@ impl Stream<'_> {
         mut self,
         initial: Vec<(String, RolloutAssignment)>,
         wake: &mut tokio::sync::watch::Receiver<()>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), StreamEnd> {
         for (rollout, assignment) in initial {
             self.assign(rollout, assignment).await?;
         }
@@ -120,13 +120,13 @@ impl Stream<'_> {
         let mut ask = true;
         loop {
             if *cut_off.borrow_and_update() {
-                return Err(Ended);
+                return Err(StreamEnd);
             }
             let speaks =
                 speakers::check(&self.world.pictures, self.peer, self.member).map_err(|refusal| refusal.to_string());
             if let Err(why) = self.world.pictures.check_certificate(self.peer).and(speaks) {
                 tracing::warn!(why, member = self.member, "a member's stream ends");
-                return Err(Ended);
+                return Err(StreamEnd);
             }
             if Instant::now() >= next_sign {
                 self.line(&AssignmentEvent::Synced).await?;
@@ -143,13 +143,13 @@ impl Stream<'_> {
                 self.line(&AssignmentEvent::Ask(inquiry)).await?;
             }
             tokio::select! {
-                () = self.sender.closed() => return Err(Ended),
-                changed = wake.changed() => changed.map_err(|_| Ended)?,
+                () = self.sender.closed() => return Err(StreamEnd),
+                changed = wake.changed() => changed.map_err(|_| StreamEnd)?,
                 changed = asked.changed() => {
-                    changed.map_err(|_| Ended)?;
+                    changed.map_err(|_| StreamEnd)?;
                     ask = true;
                 }
-                changed = cut_off.changed() => changed.map_err(|_| Ended)?,
+                changed = cut_off.changed() => changed.map_err(|_| StreamEnd)?,
                 () = tokio::time::sleep_until(next_sign) => {}
             }
         }
@@ -171,7 +171,7 @@ impl Stream<'_> {
         news
     }
 
-    async fn assign(&mut self, rollout: String, mut assignment: RolloutAssignment) -> Result<(), Ended> {
+    async fn assign(&mut self, rollout: String, mut assignment: RolloutAssignment) -> Result<(), StreamEnd> {
         let is_understood = objects::is_understood(&self.world.pictures.mirror(), self.member, &assignment);
         if !is_understood {
             tracing::warn!(rollout, member = self.member, "an assignment is not sent: the agent is too old for it");
@@ -180,7 +180,7 @@ impl Stream<'_> {
         fault::pass(self.world, fault::Stage::Act);
         objects::fill(self.world, &mut assignment).await.map_err(|error| {
             tracing::warn!(%error, rollout, "the objects of an assignment can't be read");
-            Ended
+            StreamEnd
         })?;
         let generation = assignment.spec.fence.generation;
         self.line(&AssignmentEvent::Assign(assignment)).await?;
@@ -188,13 +188,13 @@ impl Stream<'_> {
         Ok(())
     }
 
-    async fn line(&self, event: &AssignmentEvent) -> Result<(), Ended> {
+    async fn line(&self, event: &AssignmentEvent) -> Result<(), StreamEnd> {
         let mut line = serde_json::to_vec(event).map_err(|error| {
             tracing::error!(%error, "an assignment can't be encoded");
-            Ended
+            StreamEnd
         })?;
         line.push(b'\n');
-        self.sender.send(Ok(Bytes::from(line))).await.map_err(|_| Ended)
+        self.sender.send(Ok(Bytes::from(line))).await.map_err(|_| StreamEnd)
     }
 }
 

@@ -48,7 +48,7 @@ struct Pending {
     under_way: bool,
 }
 
-enum Posted {
+enum PostOutcome {
     /// The agent has it, or something newer.
     Delivered,
     Failed(String),
@@ -61,7 +61,7 @@ struct Pusher {
     pending: BTreeMap<Target, Pending>,
     /// The assignments that are being posted, by task.
     under_way: HashMap<Id, Target>,
-    posts: JoinSet<(Fence, Posted, std::time::Instant)>,
+    posts: JoinSet<(Fence, PostOutcome, std::time::Instant)>,
 }
 
 impl Pusher {
@@ -142,16 +142,16 @@ impl Pusher {
     }
 
     /// A post that panicked counts as one that failed: it is tried again, and the others don't notice.
-    fn ended(&mut self, ended: Result<(Id, (Fence, Posted, std::time::Instant)), JoinError>) {
+    fn ended(&mut self, ended: Result<(Id, (Fence, PostOutcome, std::time::Instant)), JoinError>) {
         let (id, fence, posted) = match ended {
             Ok((id, (fence, posted, started))) => {
-                let word = if matches!(posted, Posted::Delivered) { "ok" } else { "error" };
+                let word = if matches!(posted, PostOutcome::Delivered) { "ok" } else { "error" };
                 self.world.metrics.observe("webhook", word, started);
                 (id, fence, posted)
             }
             Err(error) => {
                 self.world.metrics.invariant_violations.inc();
-                (error.id(), Fence::default(), Posted::Failed(error.to_string()))
+                (error.id(), Fence::default(), PostOutcome::Failed(error.to_string()))
             }
         };
         if let Some(target) = self.under_way.remove(&id) {
@@ -159,12 +159,12 @@ impl Pusher {
         }
     }
 
-    fn settle(&mut self, target: &Target, fence: Fence, posted: Posted) {
+    fn settle(&mut self, target: &Target, fence: Fence, posted: PostOutcome) {
         let (member, rollout) = target;
         let Some(pending) = self.pending.get_mut(target) else { return };
         pending.under_way = false;
         match posted {
-            Posted::Delivered => {
+            PostOutcome::Delivered => {
                 let current = self.world.pictures.mirror().assignment(member, rollout).map(|one| one.spec.fence);
                 if current.is_none_or(|current| current == fence) {
                     self.pending.remove(target);
@@ -172,7 +172,7 @@ impl Pusher {
                     pending.at = Instant::now();
                 }
             }
-            Posted::Failed(reason) => {
+            PostOutcome::Failed(reason) => {
                 let of = self.world.pictures.mirror().assignment(member, rollout).map(|one| one.spec.rollout.clone());
                 let span = of.map_or_else(tracing::Span::none, |of| telemetry::line(&of.uid, of.run));
                 span.in_scope(|| {
@@ -190,29 +190,29 @@ async fn post(
     client: Result<reqwest::Client, mutual_tls::Error>,
     url: String,
     mut assignment: RolloutAssignment,
-) -> (Fence, Posted, std::time::Instant) {
+) -> (Fence, PostOutcome, std::time::Instant) {
     let started = std::time::Instant::now();
     let fence = assignment.spec.fence;
     if let Err(error) = objects::fill(&world, &mut assignment).await {
-        return (fence, Posted::Failed(crate::logging::with_causes(&error)), started);
+        return (fence, PostOutcome::Failed(crate::logging::with_causes(&error)), started);
     }
     let client = match client {
         Ok(client) => client,
-        Err(error) => return (fence, Posted::Failed(crate::logging::with_causes(&error)), started),
+        Err(error) => return (fence, PostOutcome::Failed(crate::logging::with_causes(&error)), started),
     };
     let posted = match client.post(url).headers(telemetry::headers()).timeout(DEADLINE).json(&assignment).send().await {
         // Conflict: it has seen a higher fence, and so got something newer.
         Ok(answer) if answer.status().is_success() || answer.status() == reqwest::StatusCode::CONFLICT => {
-            Posted::Delivered
+            PostOutcome::Delivered
         }
         Ok(mut answer) => {
             let status = answer.status();
             // The first piece is enough of whatever it sends.
             let first = answer.chunk().await.ok().flatten().unwrap_or_default();
             let reason = String::from_utf8_lossy(first.get(..MAX_REASON_BYTES).unwrap_or(&first));
-            Posted::Failed(format!("it answered {status}: {reason}"))
+            PostOutcome::Failed(format!("it answered {status}: {reason}"))
         }
-        Err(error) => Posted::Failed(crate::logging::with_causes(&error)),
+        Err(error) => PostOutcome::Failed(crate::logging::with_causes(&error)),
     };
     (fence, posted, started)
 }

@@ -8,7 +8,7 @@ use prometheus_client::registry::Registry;
 use rollout_core::Alert;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Posted {
+struct PostLabels {
     alertmanager: String,
     /// "ok" or "error".
     result: &'static str,
@@ -22,7 +22,7 @@ struct ToAlertmanager {
 /// Figures about alerts. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
-    posts: Family<Posted, Counter>,
+    posts: Family<PostLabels, Counter>,
     up: Family<ToAlertmanager, Gauge>,
     firing: Gauge,
 }
@@ -38,7 +38,7 @@ impl Figures {
 
     pub(super) fn posted(&self, alertmanager: &str, taken: bool) {
         let result = if taken { "ok" } else { "error" };
-        self.posts.get_or_create(&Posted { alertmanager: alertmanager.to_owned(), result }).inc();
+        self.posts.get_or_create(&PostLabels { alertmanager: alertmanager.to_owned(), result }).inc();
         self.up.get_or_create(&ToAlertmanager { alertmanager: alertmanager.to_owned() }).set(i64::from(taken));
     }
 

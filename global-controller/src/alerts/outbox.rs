@@ -6,7 +6,7 @@ use std::time::Duration;
 use rollout_core::{Alert, Millis};
 use tokio::time::Instant;
 
-use super::Told;
+use super::AlertBatch;
 
 /// The time for which it is repeated that an alert is over: an Alertmanager that is started anew may not have got to
 /// telling anybody. Prometheus does so for as long.
@@ -17,11 +17,11 @@ type Labels = BTreeMap<String, String>;
 /// The alerts that one receiver has taken. Bounded by what there is to tell.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    taken: HashMap<Labels, Taken>,
+    taken: HashMap<Labels, Receipt>,
 }
 
 #[derive(Debug)]
-struct Taken {
+struct Receipt {
     since: Millis,
     until: Option<Millis>,
     at: Instant,
@@ -30,13 +30,13 @@ struct Taken {
 impl Outbox {
     /// The alerts that are to be told now: those that the receiver has not taken yet as they are, and those to be
     /// repeated.
-    pub fn due<'a>(&self, told: &'a Told, now: Instant, now_millis: Millis) -> Vec<&'a Alert> {
+    pub fn due<'a>(&self, told: &'a AlertBatch, now: Instant, now_millis: Millis) -> Vec<&'a Alert> {
         let is_due = |alert: &&Alert| self.due_at(alert, told.resend, now_millis, now).is_some_and(|at| at <= now);
         told.alerts.iter().filter(is_due).collect()
     }
 
     /// The time at which the next alert is due; none while there is nothing to repeat.
-    pub fn next_at(&self, told: &Told, now: Instant, now_millis: Millis) -> Option<Instant> {
+    pub fn next_at(&self, told: &AlertBatch, now: Instant, now_millis: Millis) -> Option<Instant> {
         told.alerts.iter().filter_map(|alert| self.due_at(alert, told.resend, now_millis, now)).min()
     }
 
@@ -54,12 +54,12 @@ impl Outbox {
     /// Notes that the receiver has taken these alerts.
     pub fn take(&mut self, alerts: &[&Alert], at: Instant) {
         for alert in alerts {
-            self.taken.insert(alert.labels.clone(), Taken { since: alert.since, until: alert.until, at });
+            self.taken.insert(alert.labels.clone(), Receipt { since: alert.since, until: alert.until, at });
         }
     }
 
     /// Forgets what is told no longer.
-    pub fn keep_only(&mut self, told: &Told) {
+    pub fn keep_only(&mut self, told: &AlertBatch) {
         let labels: BTreeSet<&Labels> = told.alerts.iter().map(|alert| &alert.labels).collect();
         self.taken.retain(|taken, _| labels.contains(taken));
     }
@@ -72,11 +72,11 @@ mod tests {
 
     const RESEND: Duration = Duration::from_secs(30);
 
-    fn told(until: Option<Millis>) -> Told {
+    fn told(until: Option<Millis>) -> AlertBatch {
         let (summary, description) = (String::new(), String::new());
         let labels = [("alertname".to_owned(), "a".to_owned())].into();
         let alert = Alert { kind: AlertKind::Held, labels, summary, description, since: 1_000, until };
-        Told { alerts: vec![alert], external_url: None, resend: RESEND }
+        AlertBatch { alerts: vec![alert], external_url: None, resend: RESEND }
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
     fn what_is_told_no_longer_is_forgotten() {
         let (mut outbox, now) = (Outbox::default(), Instant::now());
         outbox.take(&told(None).alerts.iter().collect::<Vec<_>>(), now);
-        outbox.keep_only(&Told::default());
+        outbox.keep_only(&AlertBatch::default());
         assert_eq!(outbox.due(&told(None), now, 2_000).len(), 1);
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::endpoint::Endpoint;
 use super::outbox::Outbox;
 use super::wire::PostableAlert;
-use super::{Figures, Told};
+use super::{AlertBatch, Figures};
 use crate::clock;
 use crate::config::ReceiverConfig;
 use crate::remote::Secrets;
@@ -38,7 +38,7 @@ impl Receiver {
     }
 
     /// Tells it what there is to tell, for as long as anybody says what that is.
-    pub async fn run(mut self, mut news: watch::Receiver<Arc<Told>>) {
+    pub async fn run(mut self, mut news: watch::Receiver<Arc<AlertBatch>>) {
         let mut pause = PAUSES.0;
         loop {
             let told = Arc::clone(&news.borrow_and_update());
@@ -60,7 +60,7 @@ impl Receiver {
     }
 
     /// Posts these alerts. True if the Alertmanager has taken them.
-    async fn tell(&mut self, told: &Told, alerts: &[&Alert]) -> bool {
+    async fn tell(&mut self, told: &AlertBatch, alerts: &[&Alert]) -> bool {
         let now = clock::now_millis();
         let batch: Vec<_> = alerts.iter().map(|alert| PostableAlert::new(alert, told, now)).collect();
         // Labels, texts and times are always JSON.
@@ -84,7 +84,10 @@ impl Receiver {
 }
 
 /// Waits until there is news, or until that time. An error says that there will be no more news.
-async fn wait(news: &mut watch::Receiver<Arc<Told>>, until: Option<Instant>) -> Result<(), watch::error::RecvError> {
+async fn wait(
+    news: &mut watch::Receiver<Arc<AlertBatch>>,
+    until: Option<Instant>,
+) -> Result<(), watch::error::RecvError> {
     let Some(until) = until else { return news.changed().await };
     tokio::select! {
         changed = news.changed() => changed,

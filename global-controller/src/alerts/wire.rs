@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use rollout_core::{Alert, Millis};
 use serde::Serialize;
 
-use super::Told;
+use super::AlertBatch;
 
 /// An alert that nobody repeats any more is over after so many times the pause between two repetitions. Three may be
 /// lost; a change of the leader takes less than one.
@@ -26,7 +26,7 @@ pub(super) struct PostableAlert<'a> {
 }
 
 impl<'a> PostableAlert<'a> {
-    pub fn new(alert: &'a Alert, told: &'a Told, now: Millis) -> Self {
+    pub fn new(alert: &'a Alert, told: &'a AlertBatch, now: Millis) -> Self {
         let expires = now.max(alert.since) + millis(told.resend * EXPIRES_AFTER);
         let texts = [("summary", alert.summary.as_str()), ("description", alert.description.as_str())];
         Self {
@@ -64,8 +64,11 @@ mod tests {
             since: 1_767_323_045_678,
             until,
         };
-        let told =
-            Told { external_url: Some("https://r".to_owned()), resend: Duration::from_secs(30), ..Told::default() };
+        let told = AlertBatch {
+            external_url: Some("https://r".to_owned()),
+            resend: Duration::from_secs(30),
+            ..AlertBatch::default()
+        };
         let json = |alert: &Alert| serde_json::to_value(PostableAlert::new(alert, &told, 1_767_323_100_000)).unwrap();
         let expected = serde_json::json!({
             "labels": {"alertname": "RolloutHeld"},

@@ -42,7 +42,7 @@ impl Authorities {
         Ok(Self(all))
     }
 
-    /// The same as data of a Secret.
+    /// The authorities as data of a Secret.
     pub fn write(&self) -> BTreeMap<String, ByteString> {
         let files = self.0.iter().flat_map(|(made, authority)| {
             [
@@ -79,7 +79,7 @@ impl Authorities {
     }
 }
 
-/// How long certificates and authorities are valid.
+/// The lifetimes of certificates and authorities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lives {
     /// The life of a certificate.

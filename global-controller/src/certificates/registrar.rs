@@ -7,11 +7,11 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
-use crds::{ADDRESS_KEY, AGENT_IMAGE_KEY, AUTHORITIES_KEY, CONTROLLER_MANAGER, Issued, JOIN_CONFIG_MAP};
+use crds::{ADDRESS_KEY, AGENT_IMAGE_KEY, AUTHORITIES_KEY, CONTROLLER_MANAGER, IssuedCertificate, JOIN_CONFIG_MAP};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
-use mutual_tls::{AuthorityError, Credentials, Identity, Peer, Request, Role, Trusted, new_key, request};
+use mutual_tls::{AuthorityError, Credentials, Identity, Peer, Request, Role, TrustedAuthorities, new_key, request};
 use tokio::time::timeout;
 
 use super::authorities::Authorities;
@@ -38,12 +38,12 @@ pub(crate) struct Registrar {
     own: Peer,
     issuing: Issuing,
     identity: Arc<Identity>,
-    known: RwLock<Arc<Known>>,
+    known: RwLock<Arc<KnownAuthorities>>,
 }
 
 /// The authorities as they were last read.
 #[derive(Default)]
-struct Known {
+struct KnownAuthorities {
     replicas: Authorities,
     members: Authorities,
     /// The object that was last written for those who enrol clusters.
@@ -86,17 +86,17 @@ impl Registrar {
     }
 
     /// Signs a certificate for a member.
-    pub fn issue(&self, request: &Request, member: &Peer) -> Result<Issued, AuthorityError> {
+    pub fn issue(&self, request: &Request, member: &Peer) -> Result<IssuedCertificate, AuthorityError> {
         let (now, known) = (SystemTime::now(), self.known());
         let Some(authority) = known.members.signing(now, &self.issuing.lives) else {
             // `look` has made one before anybody can ask.
             return Err(AuthorityError::Missing);
         };
         let certificate = authority.sign(request, member, now, self.issuing.lives.certificate)?;
-        Ok(Issued { certificate, authorities: known.replicas.trusted() })
+        Ok(IssuedCertificate { certificate, authorities: known.replicas.trusted() })
     }
 
-    fn known(&self) -> Arc<Known> {
+    fn known(&self) -> Arc<KnownAuthorities> {
         Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -110,7 +110,8 @@ impl Registrar {
             self.identity.replace(self.sign_own(&replicas, &members, now)?);
         }
         let published = Some(self.publish(&replicas, before.published.as_ref()).await?);
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Known { replicas, members, published });
+        *self.known.write().unwrap_or_else(PoisonError::into_inner) =
+            Arc::new(KnownAuthorities { replicas, members, published });
         Ok(())
     }
 
@@ -121,7 +122,7 @@ impl Registrar {
         let authority = replicas.signing(now, lives).context("there is no authority")?;
         let certificate = authority.sign(&asked, &self.own, now, lives.certificate)?;
         let (replicas, members) = (replicas.trusted(), members.trusted());
-        let trusted = Trusted { replicas: replicas.as_bytes(), members: members.as_bytes() };
+        let trusted = TrustedAuthorities { replicas: replicas.as_bytes(), members: members.as_bytes() };
         Ok(Credentials::with_trusted(trusted, certificate.as_bytes(), key.as_bytes())?)
     }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::Problems;
 use super::server::{
-    BasicSection, Credentials, SecretSection, Server, TlsSection, Written, between, check_credentials,
+    BasicSection, Credentials, SecretSection, Server, ServerFields, TlsSection, between, check_credentials,
 };
 
 /// The most receivers. Each is told by a task of its own; a highly available Alertmanager is three.
@@ -158,7 +158,7 @@ fn check_receivers(sections: Vec<ReceiverSection>, at: &str, problems: &mut Prob
 fn check_receiver(section: ReceiverSection, at: &str, problems: &mut Problems) -> ReceiverConfig {
     let ReceiverSection { address, tls, bearer_token_file, basic_auth, secret_ref, headers, timeout_seconds } = section;
     between(timeout_seconds, 1, 60, &format!("{at}.timeoutSeconds"), problems);
-    let written = Written { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
+    let written = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
     ReceiverConfig { server: written.check(at, problems), timeout: Duration::from_secs(timeout_seconds) }
 }
 

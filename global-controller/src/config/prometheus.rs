@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::Problems;
 use super::server::{
-    BasicSection, Credentials, Headers, SecretSection, Server, ServerTls, TlsSection, Written, between,
+    BasicSection, Credentials, Headers, SecretSection, Server, ServerFields, ServerTls, TlsSection, between,
 };
 
 /// The most servers. Each has connections and figures of its own; fleets have a handful of servers.
@@ -132,7 +132,7 @@ fn check_source(source: SourceSection, at: &str, problems: &mut Problems) -> Sou
     problems.require(is_dns_label(&name), &format!("{at}.name"), || {
         format!("'{name}' must be a DNS label: at most {MAX_NAME_BYTES} of a-z, 0-9 and '-'")
     });
-    let written = Written { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
+    let written = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
     let Server { address, tls, credentials, headers } = written.check(at, problems);
     between(timeout_seconds, 1, 60, &format!("{at}.timeoutSeconds"), problems);
     between(u64::from(retries), 0, 5, &format!("{at}.retries"), problems);

@@ -89,7 +89,7 @@ impl std::fmt::Debug for Headers {
 }
 
 /// The fields of a server as they are written. They stand beside those that each kind of server has of its own.
-pub(super) struct Written {
+pub(super) struct ServerFields {
     pub address: String,
     pub tls: Option<TlsSection>,
     pub bearer_token_file: Option<PathBuf>,
@@ -126,7 +126,7 @@ pub(super) struct SecretSection {
     key: String,
 }
 
-impl Written {
+impl ServerFields {
     /// The checked server; `at` is the path of the fields.
     pub fn check(self, at: &str, problems: &mut Problems) -> Server {
         let Self { address, tls, bearer_token_file, basic_auth, secret_ref, headers } = self;

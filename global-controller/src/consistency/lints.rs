@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use rollout_core::{Desired, Inputs, Map, MemberFacts, RolloutState, decide, lint, lint_assignments};
+use rollout_core::{DesiredState, Inputs, Map, MemberFacts, RolloutState, decide, lint, lint_assignments};
 
 use super::Fault;
 use crate::pictures::Look;
@@ -40,6 +40,6 @@ fn broken(state: &RolloutState, inputs: &Inputs) -> Vec<String> {
 
 /// The hub's request for the rollout, as new as the state. A deletion can't be taken back: where the state knows of one
 /// that the hub's picture doesn't show yet, the picture, of a replica that doesn't lead, is the older of the two.
-fn as_new_as_the_state(state: &RolloutState, desired: Desired) -> Desired {
-    if state.header.deleting { Desired::Deleted { generation: desired.generation() } } else { desired }
+fn as_new_as_the_state(state: &RolloutState, desired: DesiredState) -> DesiredState {
+    if state.header.deleting { DesiredState::Deleted { generation: desired.generation() } } else { desired }
 }

@@ -8,7 +8,7 @@ mod export;
 mod replay;
 mod source;
 
-pub(crate) use source::{PAGE, Taken, TakenPage};
+pub(crate) use source::{PAGE, RolloutDecision, TakenPage};
 
 use anyhow::Result;
 use clap::Subcommand;

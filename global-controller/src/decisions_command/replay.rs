@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use anyhow::{Result, ensure};
 use crds::{DecisionRecord, RecordedEvent};
 use rollout_core::Decision;
-use rollout_core::replay::{Outcome, Replayer, Unrecorded};
+use rollout_core::replay::{Outcome, RecordingGap, Replayer};
 
-use super::source::{Source, Taken};
+use super::source::{RolloutDecision, Source};
 use crate::records::{Replayable, commands_of, events_of};
 
 /// Arguments of `decisions replay`.
@@ -35,11 +35,11 @@ struct Tally {
 }
 
 /// Takes all decisions again. They are in the order of rollouts and numbers.
-fn replay(decisions: &[Taken]) -> (String, Tally) {
+fn replay(decisions: &[RolloutDecision]) -> (String, Tally) {
     let (mut text, mut tally) = (String::new(), Tally::default());
     let mut replayer = Replayer::default();
     let mut before: Option<(&str, u64)> = None;
-    for Taken { uid, record } in decisions {
+    for RolloutDecision { uid, record } in decisions {
         let number = record.decision.number;
         if before != number.checked_sub(1).map(|number| (uid.as_str(), number)) {
             replayer.forget();
@@ -100,7 +100,7 @@ fn judge(replayer: &mut Replayer, record: &Replayable) -> Verdict {
     };
     let (decision, digest, drift) = match replayer.next(recorded) {
         Outcome::Decided { decision, digest, drift } => (decision, digest, drift),
-        Outcome::Unrecorded(Unrecorded::TooLarge) => {
+        Outcome::Unrecorded(RecordingGap::TooLarge) => {
             return Verdict::Unreplayable("what it was taken on is larger than a record may be");
         }
         Outcome::Baseless => return Verdict::Unreplayable("it builds on an earlier one that is not there"),

@@ -40,18 +40,18 @@ pub(super) struct Source {
 /// The content of an exported file.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Exported {
+pub(super) struct ExportFile {
     format: u32,
     /// Version of the program that wrote it.
     written_by: String,
     /// The decisions, by rollout and in their order.
-    pub(super) decisions: Vec<Taken>,
+    pub(super) decisions: Vec<RolloutDecision>,
 }
 
 /// One decision, and whose it is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Taken {
+pub(crate) struct RolloutDecision {
     /// metadata.uid of the rollout.
     pub(crate) uid: String,
     /// The decision, and what it was taken on.
@@ -64,14 +64,15 @@ pub(crate) struct Taken {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TakenPage {
     /// The decisions, in their order.
-    pub(crate) decisions: Vec<Taken>,
+    pub(crate) decisions: Vec<RolloutDecision>,
     /// True if there are later decisions.
     pub(crate) more: bool,
 }
 
-impl Exported {
-    fn new(mut decisions: Vec<Taken>) -> Self {
-        let place = |one: &Taken| (one.record.decision.rollout.clone(), one.uid.clone(), one.record.decision.number);
+impl ExportFile {
+    fn new(mut decisions: Vec<RolloutDecision>) -> Self {
+        let place =
+            |one: &RolloutDecision| (one.record.decision.rollout.clone(), one.uid.clone(), one.record.decision.number);
         decisions.sort_by_key(place);
         Self { format: FORMAT, written_by: env!("CARGO_PKG_VERSION").to_owned(), decisions }
     }
@@ -79,11 +80,11 @@ impl Exported {
 
 impl Source {
     /// Reads the decisions.
-    pub(super) async fn read(self) -> Result<Exported> {
+    pub(super) async fn read(self) -> Result<ExportFile> {
         let Self { url, data_dir, file, rollout } = self;
         let mut exported = match (url, data_dir, file) {
-            (Some(url), _, _) => Exported::new(ask(&url, rollout.as_deref()).await?),
-            (_, Some(folder), _) => Exported::new(read_folder(&folder)?),
+            (Some(url), _, _) => ExportFile::new(ask(&url, rollout.as_deref()).await?),
+            (_, Some(folder), _) => ExportFile::new(read_folder(&folder)?),
             (_, _, Some(file)) => read_file(&file)?,
             (None, None, None) => bail!("one of --url, --data-dir and --file is needed"),
         };
@@ -95,7 +96,7 @@ impl Source {
     }
 }
 
-async fn ask(url: &str, rollout: Option<&str>) -> Result<Vec<Taken>> {
+async fn ask(url: &str, rollout: Option<&str>) -> Result<Vec<RolloutDecision>> {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let url = url.trim_end_matches('/');
     let builder = reqwest::Client::builder().timeout(DEADLINE);
@@ -124,8 +125,8 @@ async fn rollouts(client: &reqwest::Client, url: &str) -> Result<BTreeSet<String
 }
 
 /// The decisions of a rollout; none if there is no such rollout, or not any more.
-async fn decisions_of(client: &reqwest::Client, url: &str, rollout: &str) -> Result<Option<Vec<Taken>>> {
-    let mut decisions: Vec<Taken> = Vec::new();
+async fn decisions_of(client: &reqwest::Client, url: &str, rollout: &str) -> Result<Option<Vec<RolloutDecision>>> {
+    let mut decisions: Vec<RolloutDecision> = Vec::new();
     loop {
         let after = decisions.last().map_or(0, |last| last.record.decision.number).to_string();
         let query = [("rollout", rollout), ("after", &after)];
@@ -155,7 +156,7 @@ async fn get<T: for<'de> Deserialize<'de>>(
     serde_json::from_slice(&body).map(Some).with_context(|| format!("the answer of {url} is not what was expected"))
 }
 
-fn read_folder(folder: &Path) -> Result<Vec<Taken>> {
+fn read_folder(folder: &Path) -> Result<Vec<RolloutDecision>> {
     let contents = inspect::contents(folder, &std::env::temp_dir())?;
     let (mut decisions, mut after) = (Vec::new(), None::<String>);
     loop {
@@ -165,7 +166,7 @@ fn read_folder(folder: &Path) -> Result<Vec<Taken>> {
             let Some(Key::Decision { uid, .. }) = Key::parse(&item.key) else { continue };
             let record = serde_json::from_slice(&item.value);
             let record = record.with_context(|| format!("the record '{}' can't be read", item.key))?;
-            decisions.push(Taken { uid: uid.to_owned(), record });
+            decisions.push(RolloutDecision { uid: uid.to_owned(), record });
         }
         if !more {
             return Ok(decisions);
@@ -173,9 +174,9 @@ fn read_folder(folder: &Path) -> Result<Vec<Taken>> {
     }
 }
 
-fn read_file(file: &Path) -> Result<Exported> {
+fn read_file(file: &Path) -> Result<ExportFile> {
     let text = std::fs::read(file).with_context(|| format!("failed to read '{}'", file.display()))?;
-    let exported: Exported = serde_json::from_slice(&text)
+    let exported: ExportFile = serde_json::from_slice(&text)
         .with_context(|| format!("'{}' is no file of `decisions export`", file.display()))?;
     let found = exported.format;
     ensure!(found <= FORMAT, "'{}' has format {found}, this program reads up to {FORMAT}", file.display());

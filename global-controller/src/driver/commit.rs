@@ -6,7 +6,7 @@ use crds::{
 };
 use federated_store::{Fence, MAX_TXN_BYTES, Op, TxnOutcome, When, WriteError};
 use kube::Resource as _;
-use rollout_core::replay::{Recorded, Unrecorded, digest};
+use rollout_core::replay::{RecordedInputs, RecordingGap, digest};
 use rollout_core::{Command, Decision, History, Millis, RolloutState};
 use tracing::Instrument as _;
 
@@ -48,7 +48,7 @@ pub(super) struct Before {
     /// The revision of the stored header. `None`: nothing is stored yet.
     pub(super) header_revision: Option<u64>,
     /// The record that it takes to decide again; none if nothing was decided.
-    pub(super) recorded: Option<Recorded>,
+    pub(super) recorded: Option<RecordedInputs>,
     /// Revision that the hub asked for.
     pub(super) wanted: Option<Revision>,
     /// The time of the decision.
@@ -265,7 +265,7 @@ impl Commit<'_> {
         let mut op = put(key.clone(), &replayable)?;
         let room = MAX_TXN_BYTES.saturating_sub(others.iter().map(bytes).sum::<usize>() + CONDITIONS_BYTES);
         if bytes(&op) > room.min(MAX_RECORDED_BYTES) {
-            replayable.replay = Some(Recorded::NotReplayable { why: Unrecorded::TooLarge });
+            replayable.replay = Some(RecordedInputs::NotReplayable { why: RecordingGap::TooLarge });
             op = put(key, &replayable)?;
         }
         before.recorded = replayable.replay;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crds::Fence;
-use rollout_core::replay::{Recorded, Unrecorded};
+use rollout_core::replay::{RecordedInputs, RecordingGap};
 use rollout_core::{Decision, Inputs, RolloutState};
 
 /// The number of decisions after which all inputs are recorded again, so that as many older records, at most, are kept
@@ -22,11 +22,11 @@ const MAX_ENTRIES: usize = MAX_RECORDED_BYTES / 150;
 /// The latest decisions' inputs, by uid.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
-    known: BTreeMap<String, Remembered>,
+    known: BTreeMap<String, PreviousInputs>,
 }
 
 #[derive(Debug)]
-struct Remembered {
+struct PreviousInputs {
     /// Number of the decision.
     number: u64,
     /// The inputs as the decision's commit left them; none: they were too large.
@@ -39,7 +39,7 @@ struct Remembered {
 
 impl Recorder {
     /// The record of a decision; none if there is nothing to commit.
-    pub fn record(&self, before: &RolloutState, decision: &Decision, inputs: &Inputs) -> Option<Recorded> {
+    pub fn record(&self, before: &RolloutState, decision: &Decision, inputs: &Inputs) -> Option<RecordedInputs> {
         let header = &decision.state.header;
         // Each decision that changes anything is counted.
         if header.decisions == before.header.decisions {
@@ -48,40 +48,42 @@ impl Recorder {
         let known = self.known.get(&header.uid).filter(|known| known.number + 1 == header.decisions);
         let recent = known.filter(|known| known.since_base + 1 < BASE_EVERY);
         Some(match recent {
-            Some(Remembered { inputs: Some(known), fence, .. }) => {
-                Recorded::Difference { inputs: Box::new(known.until(&inputs.relevant_to(before), *fence)) }
+            Some(PreviousInputs { inputs: Some(known), fence, .. }) => {
+                RecordedInputs::Difference { inputs: Box::new(known.until(&inputs.relevant_to(before), *fence)) }
             }
             // Not again each time: computing it is what takes long.
-            Some(Remembered { inputs: None, .. }) => Recorded::NotReplayable { why: Unrecorded::TooLarge },
+            Some(PreviousInputs { inputs: None, .. }) => RecordedInputs::NotReplayable { why: RecordingGap::TooLarge },
             None if before.members.len() + inputs.entries() > MAX_ENTRIES => {
-                Recorded::NotReplayable { why: Unrecorded::TooLarge }
+                RecordedInputs::NotReplayable { why: RecordingGap::TooLarge }
             }
-            None => Recorded::Base { state: Box::new(before.clone()), inputs: Box::new(inputs.relevant_to(before)) },
+            None => {
+                RecordedInputs::Base { state: Box::new(before.clone()), inputs: Box::new(inputs.relevant_to(before)) }
+            }
         })
     }
 
     /// Notes that the decision was committed with this record, and that its assignments have this fence.
-    pub fn committed(&mut self, recorded: Recorded, decision: &Decision, fence: Fence) {
+    pub fn committed(&mut self, recorded: RecordedInputs, decision: &Decision, fence: Fence) {
         let header = &decision.state.header;
         let before = self.known.remove(&header.uid);
         let follows = before.as_ref().filter(|known| known.number + 1 == header.decisions);
         let since_before = follows.map(|known| known.since_base + 1).filter(|since| *since < BASE_EVERY);
         let (inputs, since_base) = match recorded {
-            Recorded::Base { inputs, .. } => (Some(*inputs), 0),
-            Recorded::Difference { inputs: diff } => {
+            RecordedInputs::Base { inputs, .. } => (Some(*inputs), 0),
+            RecordedInputs::Difference { inputs: diff } => {
                 let inputs = before.and_then(|known| known.inputs).map(|mut inputs| {
                     inputs.apply(&diff);
                     inputs
                 });
                 (inputs, since_before.unwrap_or(0))
             }
-            Recorded::NotReplayable { .. } => (None, since_before.unwrap_or(0)),
+            RecordedInputs::NotReplayable { .. } => (None, since_before.unwrap_or(0)),
         };
         let inputs = inputs.map(|mut inputs| {
             inputs.follow(&header.name, &decision.commands, fence);
             inputs
         });
-        let remembered = Remembered { number: header.decisions, inputs, fence, since_base };
+        let remembered = PreviousInputs { number: header.decisions, inputs, fence, since_base };
         self.known.insert(header.uid.clone(), remembered);
     }
 

@@ -3,19 +3,19 @@
 use rollout_core::Reachability;
 
 use super::*;
-use crate::decisions_command::Taken;
+use crate::decisions_command::RolloutDecision;
 use crate::test_story::Story;
 
-fn kind(taken: &Taken) -> &'static str {
+fn kind(taken: &RolloutDecision) -> &'static str {
     match taken.record.replay.as_ref().unwrap() {
-        Recorded::Base { .. } => "base",
-        Recorded::Difference { .. } => "difference",
-        Recorded::NotReplayable { .. } => "nothing",
+        RecordedInputs::Base { .. } => "base",
+        RecordedInputs::Difference { .. } => "difference",
+        RecordedInputs::NotReplayable { .. } => "nothing",
     }
 }
 
 /// A test's decisions, so many in a row: a member in flux falls silent and is heard again.
-fn many(story: &mut Story, count: usize) -> Vec<Taken> {
+fn many(story: &mut Story, count: usize) -> Vec<RolloutDecision> {
     let mut taken = Vec::new();
     let mut silent = false;
     while taken.len() < count {
@@ -69,6 +69,6 @@ fn guarantee_8_a_fleet_that_is_too_large_to_be_recorded_says_so_and_is_not_tried
         taken.push(story.decide().unwrap());
         assert!(taken.len() < 2 * MAX_ENTRIES);
     }
-    let next: Vec<Taken> = (0..3).filter_map(|_| story.decide()).collect();
+    let next: Vec<RolloutDecision> = (0..3).filter_map(|_| story.decide()).collect();
     assert!(next.iter().all(|one| kind(one) == "nothing"));
 }

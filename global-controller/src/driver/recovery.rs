@@ -8,7 +8,7 @@ use federated_store::{TxnOutcome, WriteError};
 use rollout_core::{Reachability, is_recovering};
 use tokio::time::Instant;
 
-use super::{Driver, Ended, RETRY_PAUSE, Turn};
+use super::{Driver, RETRY_PAUSE, StopReason, Turn};
 use crate::keys;
 use crate::pictures::Pictures;
 use crate::records::{RecoveryRecord, put};
@@ -25,7 +25,7 @@ const ATTEMPTS: u32 = 20;
 impl Driver<'_> {
     /// Learns anew what was lost. `None`: that is done, or there was nothing to learn, and deciding may begin. Else the
     /// reason why this replica must stop deciding.
-    pub(super) async fn recover(&mut self) -> Option<Ended> {
+    pub(super) async fn recover(&mut self) -> Option<StopReason> {
         let open = self.world.pictures.mirror().recovery.filter(|recovery| recovery.open)?;
         tracing::warn!(epoch = open.epoch, cause = ?open.cause, "nothing is decided until members have told what they have");
         await_uploads(&self.world.pictures).await;
@@ -37,7 +37,7 @@ impl Driver<'_> {
         self.close(open).await
     }
 
-    async fn adopt(&mut self, uid: &str) -> Option<Ended> {
+    async fn adopt(&mut self, uid: &str) -> Option<StopReason> {
         let mut failures = 0;
         while failures < ATTEMPTS {
             let members = self.members().await;
@@ -47,7 +47,7 @@ impl Driver<'_> {
             }
             match self.turn(uid, &members).await {
                 Turn::Again => {}
-                Turn::Fenced => return Some(Ended::Fenced),
+                Turn::Fenced => return Some(StopReason::Fenced),
                 Turn::Done => {
                     failures += 1;
                     tokio::time::sleep(RETRY_PAUSE).await;
@@ -58,7 +58,7 @@ impl Driver<'_> {
         None
     }
 
-    async fn close(&self, open: RecoveryRecord) -> Option<Ended> {
+    async fn close(&self, open: RecoveryRecord) -> Option<StopReason> {
         loop {
             match self.mark_closed(open).await {
                 Ok(TxnOutcome::Committed { revision }) => {
@@ -67,7 +67,7 @@ impl Driver<'_> {
                     return None;
                 }
                 // The transaction has no conditions that could fail, only the fence: so there is a new leader.
-                Ok(_) => return Some(Ended::Fenced),
+                Ok(_) => return Some(StopReason::Fenced),
                 Err(error) => {
                     tracing::warn!(%error, "failed to write that what was lost is adopted; trying again");
                     tokio::time::sleep(RETRY_PAUSE).await;

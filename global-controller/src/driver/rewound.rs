@@ -2,7 +2,7 @@
 //! rollout holds until a person accepts it (rule 43).
 
 use federated_store::{TxnOutcome, WriteError};
-use rollout_core::{Desired, HubFacts, Map, MemberFacts, went_back};
+use rollout_core::{DesiredState, HubFacts, Map, MemberFacts, went_back};
 use tokio::time::Instant;
 
 use super::commit::hub_condition;
@@ -54,7 +54,7 @@ fn hub_went_back(pictures: &Pictures) -> Option<String> {
     if !hub.is_fresh(Instant::now()) {
         return None;
     }
-    let gone = Desired::Deleted { generation: 0 };
+    let gone = DesiredState::Deleted { generation: 0 };
     mirror.rollouts().find_map(|uid| {
         let header = &mirror.rollout(uid)?.state.header;
         let object = hub.rollout_by_uid(uid);

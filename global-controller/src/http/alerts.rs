@@ -63,12 +63,12 @@ pub(super) fn route(world: Arc<World>, secrets: Secrets) -> MethodRouter<()> {
 /// A notification, as Alertmanager's webhook sends it.
 #[derive(Deserialize)]
 pub(super) struct Notification {
-    alerts: Vec<Told>,
+    alerts: Vec<IncomingAlert>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Told {
+struct IncomingAlert {
     status: Status,
     labels: BTreeMap<String, String>,
     starts_at: Timestamp,
@@ -144,7 +144,7 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 
 /// The operations that write the alerts, and the number of alerts that are left out. Forgotten alerts make room for new
 /// ones.
-fn changes(known: &HeardAlerts, told: Vec<Told>, now: Millis) -> (Vec<Op>, u64) {
+fn changes(known: &HeardAlerts, told: Vec<IncomingAlert>, now: Millis) -> (Vec<Op>, u64) {
     let mut kept = known.clone();
     let (mut changed, mut left_out) = (BTreeMap::new(), 0);
     for (fingerprint, alert) in known.iter().filter(|(_, alert)| is_forgotten(alert, now)) {
@@ -175,8 +175,8 @@ fn changes(known: &HeardAlerts, told: Vec<Told>, now: Millis) -> (Vec<Op>, u64) 
 }
 
 /// The alert as it is kept; none where it is unfit.
-fn heard(told: Told, now: Millis) -> Option<HeardAlert> {
-    let Told { status, labels, starts_at, ends_at, fingerprint } = told;
+fn heard(told: IncomingAlert, now: Millis) -> Option<HeardAlert> {
+    let IncomingAlert { status, labels, starts_at, ends_at, fingerprint } = told;
     let hexadecimal = fingerprint.bytes().all(|digit| digit.is_ascii_hexdigit());
     let named = hexadecimal && (1..=MAX_FINGERPRINT).contains(&fingerprint.len());
     let bytes: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -205,7 +205,7 @@ mod tests {
 
     const NOW: Millis = 1_767_323_100_000;
 
-    fn told(status: &str, fingerprint: &str, starts_at: &str) -> Told {
+    fn told(status: &str, fingerprint: &str, starts_at: &str) -> IncomingAlert {
         let body = serde_json::json!({
             "status": status, "labels": {"alertname": "Errors"}, "annotations": {}, "generatorURL": "",
             "startsAt": starts_at, "endsAt": "0001-01-01T00:00:00Z", "fingerprint": fingerprint,

@@ -16,8 +16,8 @@ use axum::{Extension, Json, Router, middleware};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crds::{
-    ENROLMENT_AUDIENCE, ENROLMENT_NAMESPACE, Enrol, HOSTS_ACCOUNT, HOSTS_NAMESPACE, Issued, Renew, is_dns_label,
-    is_dns_part, short_sha256,
+    ENROLMENT_AUDIENCE, ENROLMENT_NAMESPACE, Enrol, HOSTS_ACCOUNT, HOSTS_NAMESPACE, IssuedCertificate, Renew,
+    is_dns_label, is_dns_part, short_sha256,
 };
 use federated_store::{TxnOutcome, When};
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
@@ -81,20 +81,20 @@ async fn renew(
     State(registrar): State<Arc<Registrar>>,
     Extension(peer): Extension<Peer>,
     Json(Renew { request }): Json<Renew>,
-) -> Result<Json<Issued>, Refusal> {
+) -> Result<Json<IssuedCertificate>, Refusal> {
     if peer.role != Role::Member {
         return Err(Refusal::Forbidden(format!("'{}' is no member", peer.name)));
     }
     issue(&registrar, &parse(&request)?, &peer)
 }
 
-async fn enrol(State(office): State<Office>, body: Bytes) -> Result<Json<Issued>, Refusal> {
+async fn enrol(State(office): State<Office>, body: Bytes) -> Result<Json<IssuedCertificate>, Refusal> {
     let _turn = office.turn()?;
     let (token, request) = read_enrolment(&body)?;
     office.enrol(&token, &request).await
 }
 
-async fn enrol_host(State(office): State<Office>, body: Bytes) -> Result<Json<Issued>, Refusal> {
+async fn enrol_host(State(office): State<Office>, body: Bytes) -> Result<Json<IssuedCertificate>, Refusal> {
     let _turn = office.turn()?;
     let (token, request) = read_enrolment(&body)?;
     office.enrol_host(&token, &request).await
@@ -110,7 +110,7 @@ fn parse(request: &str) -> Result<Request, Refusal> {
     Request::parse(request).map_err(|error| Refusal::Unfit(with_causes(&error)))
 }
 
-fn issue(registrar: &Registrar, request: &Request, peer: &Peer) -> Result<Json<Issued>, Refusal> {
+fn issue(registrar: &Registrar, request: &Request, peer: &Peer) -> Result<Json<IssuedCertificate>, Refusal> {
     registrar.issue(request, peer).map(Json).map_err(|error| Refusal::Forbidden(with_causes(&error)))
 }
 
@@ -127,7 +127,7 @@ impl Office {
     }
 
     /// Signs a certificate for a host. Its name is that of its pod, where the token says which one that is.
-    async fn enrol_host(&self, token: &str, request: &Request) -> Result<Json<Issued>, Refusal> {
+    async fn enrol_host(&self, token: &str, request: &Request) -> Result<Json<IssuedCertificate>, Refusal> {
         let name = request.name();
         if !name.split('.').all(is_dns_part) || name.len() > MAX_HOST_BYTES {
             return Err(Refusal::Unfit(format!("'{name}' is no name of a host")));
@@ -145,7 +145,7 @@ impl Office {
         issue(&self.registrar, request, &Peer::new(Role::Host, name))
     }
 
-    async fn enrol(&self, token: &str, request: &Request) -> Result<Json<Issued>, Refusal> {
+    async fn enrol(&self, token: &str, request: &Request) -> Result<Json<IssuedCertificate>, Refusal> {
         let member = request.name();
         let key = short_sha256(&STANDARD.encode(request.public_key()));
         if !is_dns_label(member) {

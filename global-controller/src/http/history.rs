@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use crds::{FullPayload, Revision, RolloutHistory};
 use rollout_core::RolloutState;
 
-use super::{Refused, uid_of};
+use super::{ErrorAnswer, uid_of};
 use crate::act::objects;
 use crate::past::told_run;
 use crate::world::World;
@@ -17,7 +17,7 @@ use crate::world::World;
 pub(super) async fn serve(
     State(world): State<Arc<World>>,
     Path(name): Path<String>,
-) -> Result<Json<RolloutHistory>, Refused> {
+) -> Result<Json<RolloutHistory>, ErrorAnswer> {
     let uid = uid_of(&world.pictures, &name)?;
     let mirror = world.pictures.mirror();
     let stored = mirror.rollout(&uid);
@@ -28,7 +28,7 @@ pub(super) async fn serve(
 pub(super) async fn payload(
     State(world): State<Arc<World>>,
     Path((name, revision)): Path<(String, String)>,
-) -> Result<Json<FullPayload>, Refused> {
+) -> Result<Json<FullPayload>, ErrorAnswer> {
     let uid = uid_of(&world.pictures, &name)?;
     let found = objects::payload(&world, &uid, &Revision(revision.clone())).await;
     let found = found.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Who looks at the page, and whether they may.
+//! The login: who looks at the page, and whether they may.
 //!
 //! People prove themselves to the hub's API server, not to us: whatever they show, a token of theirs, goes there, and what
 //! they may see and do is what it allows them. Nothing of it is kept but a cookie in their own browser.
@@ -24,14 +24,15 @@ use tokio::time::Instant;
 
 use super::dashboard;
 
-/// Name of the cookie with the token, and of one without, by which the page knows that there is somebody to log out.
+/// Name of the cookie with the token.
 const COOKIE: &str = "rollout-token";
-const MARK: &str = "rollout-logged-in";
+/// Name of a cookie that scripts may read, by which the page knows that there is somebody to log out.
+const LOGGED_IN_COOKIE: &str = "rollout-logged-in";
 /// Seconds for which a browser keeps it; the token may end sooner.
 const COOKIE_SECONDS: u32 = 12 * 3_600;
 /// The time for which an answer of the hub about a token counts.
 const KNOWN_FOR: Duration = Duration::from_secs(30);
-/// Tokens that are known at a time; more than people look at a dashboard.
+/// The most tokens that are cached: more than a dashboard has users.
 const MAX_KNOWN: usize = 2_000;
 /// Unknown tokens that the hub is asked about side by side.
 const ASKED_AT_ONCE: usize = 16;
@@ -49,7 +50,7 @@ pub(crate) struct Login {
     turns: Arc<Semaphore>,
 }
 
-/// What the hub says of a token.
+/// The hub's answer about a token.
 #[derive(Clone)]
 enum Verdict {
     /// The person may see rollouts.
@@ -81,7 +82,7 @@ impl Login {
             return verdict.clone();
         }
         let Ok(_turn) = self.turns.acquire().await else {
-            // Nobody closes it.
+            // The semaphore is never closed.
             return Verdict::Refused(StatusCode::SERVICE_UNAVAILABLE, "the controller is stopping".to_owned());
         };
         let verdict = self.ask(token).await;
@@ -163,7 +164,7 @@ fn token(headers: &HeaderMap) -> Option<String> {
 
 async fn log_in(State(login): State<Login>, Json(Credentials { token }): Json<Credentials>) -> Response {
     let token = token.trim();
-    // Whatever else would end the cookie, and be something of its own.
+    // Other characters could add attributes to the cookie.
     let is_sound =
         !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte));
     if !is_sound {
@@ -181,7 +182,7 @@ async fn log_out() -> Response {
 
 fn cookies(token: &str, seconds: u32) -> Response {
     let common = format!("Path=/; Secure; SameSite=Strict; Max-Age={seconds}");
-    let both = [format!("{COOKIE}={token}; HttpOnly; {common}"), format!("{MARK}=1; {common}")];
+    let both = [format!("{COOKIE}={token}; HttpOnly; {common}"), format!("{LOGGED_IN_COOKIE}=1; {common}")];
     (StatusCode::NO_CONTENT, AppendHeaders(both.map(|cookie| (header::SET_COOKIE, cookie)))).into_response()
 }
 

@@ -64,6 +64,10 @@ async fn ready(State(world): State<Arc<World>>) -> Response {
     if world.store.leadership().borrow().leader.is_none() {
         missing.push("the store has no leader");
     }
+    // Whoever waits for one replica before they take the next one down counts on its vote.
+    if world.store.embedded().is_some_and(|replica| !replica.votes()) {
+        missing.push("this replica has no vote in the store yet");
+    }
     if !world.pictures.is_mirrored() {
         missing.push("the store was not read yet");
     }

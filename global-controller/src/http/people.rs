@@ -15,9 +15,9 @@ use tokio::sync::Semaphore;
 
 use super::events::{self, Pages};
 use super::login::{self, Login};
-use super::{Refused, alerts, dashboard, guard, history, plan, runs, uid_of};
+use super::{ErrorAnswer, alerts, dashboard, guard, history, plan, runs, uid_of};
 use crate::board::{Board, ClusterView, RolloutView};
-use crate::decisions_command::{PAGE as REPLAYABLE_AT_ONCE, Taken, TakenPage};
+use crate::decisions_command::{PAGE as REPLAYABLE_AT_ONCE, RolloutDecision, TakenPage};
 use crate::records::read;
 use crate::remote::Secrets;
 use crate::world::World;
@@ -122,7 +122,7 @@ async fn decisions(
     State(world): State<Arc<World>>,
     State(readers): State<Arc<Semaphore>>,
     Query(query): Query<DecisionsQuery>,
-) -> Result<Json<Vec<DecisionRecord>>, Refused> {
+) -> Result<Json<Vec<DecisionRecord>>, ErrorAnswer> {
     // Nobody closes it.
     let _turn = readers.acquire().await;
     let limit = query.limit.unwrap_or(DECISIONS.0).clamp(1, DECISIONS.1);
@@ -136,7 +136,7 @@ async fn decisions(
 }
 
 #[allow(clippy::needless_pass_by_value)] // As map_err hands it over.
-pub(super) fn unread(error: ReadError) -> Refused {
+pub(super) fn unread(error: ReadError) -> ErrorAnswer {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
@@ -153,11 +153,11 @@ struct ReplayableQuery {
 async fn replayable(
     State(world): State<Arc<World>>,
     Query(query): Query<ReplayableQuery>,
-) -> Result<Json<TakenPage>, Refused> {
+) -> Result<Json<TakenPage>, ErrorAnswer> {
     let ReplayableQuery { rollout, after } = query;
     let uid = uid_of(&world.pictures, &rollout)?;
     let after = keys::decision(&uid, after);
     let page = world.store.range(&keys::decisions_of(&uid), Some(&after), REPLAYABLE_AT_ONCE).await.map_err(unread)?;
-    let read = |item: &KeyValue| Some(Taken { uid: uid.clone(), record: read(&item.key, &item.value)? });
+    let read = |item: &KeyValue| Some(RolloutDecision { uid: uid.clone(), record: read(&item.key, &item.value)? });
     Ok(Json(TakenPage { decisions: page.items.iter().filter_map(read).collect(), more: page.more }))
 }

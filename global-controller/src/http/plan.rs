@@ -13,11 +13,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use crds::{BackTest, ClusterScopeRollout, MemberCluster, PlanAnswer, PlanRequest};
 use kube::ResourceExt as _;
-use rollout_core::{Desired, Rehearsal, preview, rehearsals};
+use rollout_core::{DesiredState, Rehearsal, preview, rehearsals};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::Refused;
+use super::ErrorAnswer;
 use super::guard::is_local;
 use crate::back_test::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
 use crate::clock;
@@ -66,7 +66,7 @@ async fn plan(
     }
 }
 
-async fn answer(planner: &Planner, is_local: bool, request: PlanRequest) -> Result<PlanAnswer, Refused> {
+async fn answer(planner: &Planner, is_local: bool, request: PlanRequest) -> Result<PlanAnswer, ErrorAnswer> {
     let PlanRequest { rollout, members, back_test_seconds } = request;
     let seconds = back_test_seconds.map(fitting).transpose()?;
     if seconds.is_some() && !is_local {
@@ -79,7 +79,7 @@ async fn answer(planner: &Planner, is_local: bool, request: PlanRequest) -> Resu
     Ok(answer)
 }
 
-fn fitting(seconds: i64) -> Result<i64, Refused> {
+fn fitting(seconds: i64) -> Result<i64, ErrorAnswer> {
     let (least, most) = (BACK_TEST.start(), BACK_TEST.end());
     let unfit = || (StatusCode::UNPROCESSABLE_ENTITY, format!("backTestSeconds: {seconds}: must be {least} to {most}"));
     BACK_TEST.contains(&seconds).then_some(seconds).ok_or_else(unfit)
@@ -91,7 +91,7 @@ fn look(
     object: ClusterScopeRollout,
     beside: &[MemberCluster],
     is_tried: bool,
-) -> Result<(PlanAnswer, Vec<(usize, Rehearsal)>), Refused> {
+) -> Result<(PlanAnswer, Vec<(usize, Rehearsal)>), ErrorAnswer> {
     if !pictures.hub().is_complete() || !pictures.is_mirrored() {
         let why = "this replica has not read the hub and the store yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, why));
@@ -101,12 +101,14 @@ fn look(
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = HubRollout::new(object);
     let rollout = match object.desired() {
-        Desired::Present { rollout } => rollout,
-        Desired::Invalid { problems, .. } => {
+        DesiredState::Present { rollout } => rollout,
+        DesiredState::Invalid { problems, .. } => {
             let lines: Vec<String> = problems.iter().map(|problem| problem.naming(&members).to_string()).collect();
             return Err((StatusCode::UNPROCESSABLE_ENTITY, lines.join("\n")));
         }
-        Desired::Deleted { .. } => return Err((StatusCode::UNPROCESSABLE_ENTITY, "it is being deleted".to_owned())),
+        DesiredState::Deleted { .. } => {
+            return Err((StatusCode::UNPROCESSABLE_ENTITY, "it is being deleted".to_owned()));
+        }
     };
     let look = pictures.look_as(&uid, Some(&object), &members);
     let answer = preview(&look.state, rollout, &look.inputs);
@@ -114,7 +116,7 @@ fn look(
     Ok((answer, gates.unwrap_or_default()))
 }
 
-async fn test(planner: &Planner, gates: Vec<(usize, Rehearsal)>, seconds: i64) -> Result<BackTest, Refused> {
+async fn test(planner: &Planner, gates: Vec<(usize, Rehearsal)>, seconds: i64) -> Result<BackTest, ErrorAnswer> {
     let busy = || (StatusCode::TOO_MANY_REQUESTS, "another back-test is under way: try again in a while".to_owned());
     let _place = planner.place.try_acquire().map_err(|_| busy())?;
     let tested = timeout(PATIENCE, back_test::run(&planner.world.sources, gates, seconds, clock::now_millis())).await;

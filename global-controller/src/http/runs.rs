@@ -9,7 +9,7 @@ use crds::{RunList, RunStory};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
-use super::Refused;
+use super::ErrorAnswer;
 use super::people::unread;
 use crate::past;
 use crate::world::World;
@@ -31,7 +31,7 @@ pub(super) async fn list(
     State(world): State<Arc<World>>,
     State(readers): State<Arc<Semaphore>>,
     Query(query): Query<RunsQuery>,
-) -> Result<Json<RunList>, Refused> {
+) -> Result<Json<RunList>, ErrorAnswer> {
     // Nobody closes it.
     let _turn = readers.acquire().await;
     let limit = query.limit.unwrap_or(RUNS.0).clamp(1, RUNS.1);
@@ -43,7 +43,7 @@ pub(super) async fn story(
     State(world): State<Arc<World>>,
     State(readers): State<Arc<Semaphore>>,
     Path((uid, run)): Path<(String, i64)>,
-) -> Result<Json<RunStory>, Refused> {
+) -> Result<Json<RunStory>, ErrorAnswer> {
     // Nobody closes it.
     let _turn = readers.acquire().await;
     let found = past::story(&world, &uid, run).await.map_err(unread)?;

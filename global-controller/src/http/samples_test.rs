@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode, header};
-use crds::{AssignmentEvent, Found, Inquiry};
+use crds::{AssignmentEvent, Inquiry, QueryResult};
 use futures::StreamExt as _;
 use tokio::time::Instant;
 use tower::ServiceExt as _;
@@ -44,7 +44,7 @@ async fn a_member_is_asked_over_its_stream_and_answers_for_itself_alone() {
     let Inquiry { id, at_millis, queries, .. } = inquiry(&mut lines).await;
     assert_eq!((at_millis, queries), (7, vec!["up".to_owned()]));
 
-    let found = vec![Found::Values(vec!["1".to_owned()])];
+    let found = vec![QueryResult::Values(vec!["1".to_owned()])];
     let finding = Finding { member: "m1".to_owned(), id, answers: found.clone() };
     assert_eq!(post(routes(&world, Role::Member, "m2"), &finding).await, StatusCode::FORBIDDEN);
     let foreign = Finding { member: "m2".to_owned(), ..finding.clone() };
@@ -56,7 +56,7 @@ async fn a_member_is_asked_over_its_stream_and_answers_for_itself_alone() {
     // As a follower hands it on.
     assert_eq!(post(routes(&world, Role::Replica, "c2"), &finding).await, StatusCode::NO_CONTENT);
     assert_eq!(waiting.answers(Duration::from_secs(1)).await, Ok(found));
-    let many = Finding { answers: vec![Found::Values(Vec::new()); MAX_ANSWERS + 1], ..finding };
+    let many = Finding { answers: vec![QueryResult::Values(Vec::new()); MAX_ANSWERS + 1], ..finding };
     assert_eq!(post(routes(&world, Role::Member, "m1"), &many).await, StatusCode::UNPROCESSABLE_ENTITY);
     world.store.clone().close().await;
 }

@@ -9,7 +9,7 @@ use rollout_core::Problem;
 use tokio::time::Instant;
 
 use super::item::Item;
-use super::{Actions, Heard, HubCache, HubRollout};
+use super::{Actions, ContactTimes, HubCache, HubRollout};
 use crate::bus::Change;
 
 /// A kind that is kept in the cache.
@@ -33,7 +33,7 @@ pub(crate) trait Cached: Sized + Send + Sync + 'static {
     /// Takes one object away.
     fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Change>;
     /// The record of when this kind was heard of.
-    fn heard(cache: &mut HubCache) -> &mut Heard;
+    fn heard(cache: &mut HubCache) -> &mut ContactTimes;
 }
 
 impl Cached for HubRollout {
@@ -95,7 +95,7 @@ impl Cached for HubRollout {
         }
     }
 
-    fn heard(cache: &mut HubCache) -> &mut Heard {
+    fn heard(cache: &mut HubCache) -> &mut ContactTimes {
         &mut cache.rollouts_heard
     }
 }
@@ -142,7 +142,7 @@ impl Cached for MemberCluster {
         vec![Change::Member { name }]
     }
 
-    fn heard(cache: &mut HubCache) -> &mut Heard {
+    fn heard(cache: &mut HubCache) -> &mut ContactTimes {
         &mut cache.members_heard
     }
 }
@@ -184,7 +184,7 @@ impl Cached for RolloutAction {
         rollout.map(|uid| Change::Rollout { uid }).into_iter().collect()
     }
 
-    fn heard(cache: &mut HubCache) -> &mut Heard {
+    fn heard(cache: &mut HubCache) -> &mut ContactTimes {
         &mut cache.actions_heard
     }
 }

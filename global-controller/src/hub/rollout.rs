@@ -7,7 +7,7 @@ use crds::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, FINALIZER, Places, short_sha256, spec_hash,
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
-use rollout_core::{Concern, Desired, Problem, Rollout, SpecHash, Target, validate};
+use rollout_core::{Concern, DesiredState, Problem, Rollout, SpecHash, Target, validate};
 
 use super::item::Item;
 use crate::measure::promql;
@@ -26,7 +26,7 @@ pub(crate) struct HubRollout {
 struct ParsedSpec {
     /// The specification as it is written; none where it can't be read.
     spec: Option<ClusterScopeRolloutSpec>,
-    desired: Desired,
+    desired: DesiredState,
     hash: SpecHash,
     places: Places,
     /// Hash of the text that all of this was made of; none of a rollout that didn't come as text.
@@ -80,7 +80,7 @@ impl HubRollout {
     }
 
     /// The meaning of the object: a rollout, a deletion, or the problems that make it invalid.
-    pub fn desired(&self) -> &Desired {
+    pub fn desired(&self) -> &DesiredState {
         &self.specified.desired
     }
 
@@ -118,15 +118,15 @@ impl std::ops::Deref for HubRollout {
 
 /// The meaning of an object: what a person asks for, all that is wrong with it, or that it is to go. If it is being
 /// deleted, its specification says nothing any more, and nobody looks at it.
-fn desired(metadata: &ObjectMeta, check: impl FnOnce() -> Result<Rollout, Vec<Problem>>) -> Desired {
+fn desired(metadata: &ObjectMeta, check: impl FnOnce() -> Result<Rollout, Vec<Problem>>) -> DesiredState {
     let generation = metadata.generation.unwrap_or_default();
     if metadata.deletion_timestamp.is_some() {
-        return Desired::Deleted { generation };
+        return DesiredState::Deleted { generation };
     }
     // Every replica reads every object, again after each start: a panic must stay with the object that brings it about.
     match catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|_| Err(vec![unchecked()])) {
-        Ok(rollout) => Desired::Present { rollout: Arc::new(rollout) },
-        Err(problems) => Desired::Invalid { problems: problems.into(), generation },
+        Ok(rollout) => DesiredState::Present { rollout: Arc::new(rollout) },
+        Err(problems) => DesiredState::Invalid { problems: problems.into(), generation },
     }
 }
 

@@ -21,7 +21,7 @@ fn metadata() -> ObjectMeta {
 fn one_that_can_not_be_read_is_invalid_and_keeps_its_finalizer_and_its_status() {
     let metadata = format!(r#"{{"name": "r", "uid": "u", "resourceVersion": "7", "finalizers": ["{FINALIZER}"]}}"#);
     let rollout = unread(&metadata);
-    let Desired::Invalid { problems, .. } = rollout.desired() else { panic!("{:?}", rollout.desired()) };
+    let DesiredState::Invalid { problems, .. } = rollout.desired() else { panic!("{:?}", rollout.desired()) };
     assert_eq!(problems[0].field, "spec");
     assert_eq!((rollout.name_any(), rollout.has_finalizer()), ("r".to_owned(), true));
     assert_eq!((rollout.status.as_ref().unwrap().run, rollout.targets()), (3, Vec::new()));
@@ -32,13 +32,13 @@ fn one_that_is_being_deleted_is_that_whatever_is_in_it() {
     let rollout = unread(
         r#"{"name": "r", "uid": "u", "resourceVersion": "7", "generation": 5, "deletionTimestamp": "2026-01-01T00:00:00Z"}"#,
     );
-    assert!(matches!(rollout.desired(), Desired::Deleted { generation: 5 }));
+    assert!(matches!(rollout.desired(), DesiredState::Deleted { generation: 5 }));
 }
 
 #[test]
 fn a_check_that_panics_makes_the_object_invalid_and_nothing_else_of_it() {
     let found = desired(&metadata(), || panic!("as a parser does"));
-    let Desired::Invalid { problems, generation: 4 } = found else { panic!("{found:?}") };
+    let DesiredState::Invalid { problems, generation: 4 } = found else { panic!("{found:?}") };
     assert!(problems[0].message.contains("take the latest change back"), "{}", problems[0]);
 }
 
@@ -55,6 +55,6 @@ fn a_query_that_the_parser_panics_at_is_named() {
         },
     });
     let rollout = HubRollout::new(serde_json::from_value(object).unwrap());
-    let Desired::Invalid { problems, .. } = rollout.desired() else { panic!("{:?}", rollout.desired()) };
+    let DesiredState::Invalid { problems, .. } = rollout.desired() else { panic!("{:?}", rollout.desired()) };
     assert_eq!(problems[0].field, "spec.analysis.metrics[0].query");
 }

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cached::Cached;
 use super::item::Item;
-use super::{Heard, HubCache, HubRollout};
+use super::{ContactTimes, HubCache, HubRollout};
 use crate::bus::Change;
 use crate::fault;
 use crate::incidents::Why;
@@ -90,7 +90,7 @@ impl Hub<'_> {
             Cached::replace(cache, rollouts.0);
             Cached::replace(cache, members.0);
             Cached::replace(cache, actions.0);
-            let heard = Heard { listed: Some(asked_at), at: Some(Instant::now()) };
+            let heard = ContactTimes { listed: Some(asked_at), at: Some(Instant::now()) };
             (cache.rollouts_heard, cache.members_heard, cache.actions_heard) = (heard, heard, heard);
             vec![Change::Everything]
         });

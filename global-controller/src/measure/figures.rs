@@ -10,7 +10,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Asked {
+struct QuestionLabels {
     source: String,
     /// "ok", or a word for what went wrong.
     result: &'static str,
@@ -24,7 +24,7 @@ struct ToSource {
 /// Figures about questions to Prometheus servers. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Figures {
-    questions: Family<Asked, Counter>,
+    questions: Family<QuestionLabels, Counter>,
     duration: Family<ToSource, Histogram, fn() -> Histogram>,
     open: Family<ToSource, Gauge>,
 }
@@ -57,11 +57,11 @@ impl Figures {
 
     /// The number of questions that a source has answered so far.
     pub fn answered(&self, source: &str) -> u64 {
-        self.questions.get_or_create(&Asked { source: source.to_owned(), result: "ok" }).get()
+        self.questions.get_or_create(&QuestionLabels { source: source.to_owned(), result: "ok" }).get()
     }
 
     pub(super) fn asked(&self, source: &str, result: &'static str, took: Duration) {
-        self.questions.get_or_create(&Asked { source: source.to_owned(), result }).inc();
+        self.questions.get_or_create(&QuestionLabels { source: source.to_owned(), result }).inc();
         self.duration.get_or_create(&ToSource { source: source.to_owned() }).observe(took.as_secs_f64());
     }
 

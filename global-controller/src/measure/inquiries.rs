@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crds::{Finding, Found, Inquiry};
+use crds::{Finding, Inquiry, QueryResult};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -62,14 +62,14 @@ struct State {
 #[derive(Debug)]
 struct Open {
     member: String,
-    answers: oneshot::Sender<Vec<Found>>,
+    answers: oneshot::Sender<Vec<QueryResult>>,
 }
 
 /// One open question; dropped, nobody waits for it any more.
 pub(crate) struct Waiting<'a> {
     inquiries: &'a Inquiries,
     id: String,
-    answers: oneshot::Receiver<Vec<Found>>,
+    answers: oneshot::Receiver<Vec<QueryResult>>,
 }
 
 impl Inquiries {
@@ -171,10 +171,10 @@ impl State {
     }
 }
 
-fn bounded(found: Found) -> Found {
+fn bounded(found: QueryResult) -> QueryResult {
     match found {
-        Found::Values(values) if values.len() > MAX_VALUES => {
-            Found::Failed(format!("its agent sent {} values, at most {MAX_VALUES}", values.len()))
+        QueryResult::Values(values) if values.len() > MAX_VALUES => {
+            QueryResult::Failed(format!("its agent sent {} values, at most {MAX_VALUES}", values.len()))
         }
         found => found,
     }
@@ -182,7 +182,7 @@ fn bounded(found: Found) -> Found {
 
 impl Waiting<'_> {
     /// The answers, if they come within so long.
-    pub async fn answers(mut self, within: Duration) -> Result<Vec<Found>, Silence> {
+    pub async fn answers(mut self, within: Duration) -> Result<Vec<QueryResult>, Silence> {
         match tokio::time::timeout(within, &mut self.answers).await {
             Ok(Ok(answers)) => Ok(answers),
             Ok(Err(_)) | Err(_) => Err(Silence::Late),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     fn finding(member: &str, id: &str) -> Finding {
-        let answers = vec![Found::Values(vec!["1".to_owned()])];
+        let answers = vec![QueryResult::Values(vec!["1".to_owned()])];
         Finding { member: member.to_owned(), id: id.to_owned(), answers }
     }
 
@@ -221,7 +221,7 @@ mod tests {
         assert!(!inquiries.settle(finding("m1", "c1-0-0")), "nor does it answer an earlier one");
         assert!(inquiries.settle(finding("m1", &inquiry.id)));
         assert!(!inquiries.settle(finding("m1", &inquiry.id)), "it counts once");
-        assert_eq!(waiting.answers(WITHIN).await, Ok(vec![Found::Values(vec!["1".to_owned()])]));
+        assert_eq!(waiting.answers(WITHIN).await, Ok(vec![QueryResult::Values(vec!["1".to_owned()])]));
     }
 
     #[tokio::test]
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn an_answer_of_too_many_values_is_none() {
-        let many = Found::Values(vec!["1".to_owned(); MAX_VALUES + 1]);
-        assert!(matches!(bounded(many), Found::Failed(why) if why.contains("1001 values")));
+        let many = QueryResult::Values(vec!["1".to_owned(); MAX_VALUES + 1]);
+        assert!(matches!(bounded(many), QueryResult::Failed(why) if why.contains("1001 values")));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::Found;
+use crds::QueryResult;
 use rollout_core::{Answer, Ask};
 use tokio::time::Instant;
 
@@ -46,7 +46,7 @@ async fn one(world: &World, member: &str, asks: &[&Ask]) -> Vec<Vec<Answer>> {
     asks.iter().map(|ask| answers.by_ref().take(ask.queries.len()).collect()).collect()
 }
 
-async fn inquire(world: &World, member: &str, about: (Vec<String>, i64)) -> Result<Vec<Found>, Silence> {
+async fn inquire(world: &World, member: &str, about: (Vec<String>, i64)) -> Result<Vec<QueryResult>, Silence> {
     // Bound first: a guard in the scrutinee would be held through the arms.
     let asks = world.pictures.mirror().member(member).and_then(|known| known.info.as_ref()?.asks_prometheus);
     match asks {
@@ -60,7 +60,7 @@ async fn inquire(world: &World, member: &str, about: (Vec<String>, i64)) -> Resu
     waiting.answers(WITHIN).await
 }
 
-fn plain(found: &Found) -> Answer {
+fn plain(found: &QueryResult) -> Answer {
     match found.read() {
         Ok(values) => Answer::Values(values),
         Err(why) => Answer::Failed(why),

@@ -19,7 +19,7 @@ const MEMBERS_AT_ONCE: usize = 100;
 
 /// A query to be answered.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct WantedQuery<'a> {
     /// Name of the source, or its address.
     pub source: &'a str,
     /// The query itself.
@@ -29,16 +29,16 @@ pub struct Wanted<'a> {
 }
 
 /// A wanted query with its index.
-type Numbered<'a> = (usize, Wanted<'a>);
+type NumberedQuery<'a> = (usize, WantedQuery<'a>);
 
 enum Question<'a> {
-    One(Numbered<'a>),
-    Many(Batch, Vec<Numbered<'a>>),
+    One(NumberedQuery<'a>),
+    Many(Batch, Vec<NumberedQuery<'a>>),
 }
 
 /// The answers, in the order of what is wanted, to each one for each of its moments. Queries that differ in nothing but
 /// the member go into one question, where that yields the same.
-pub async fn answers(sources: &Sources, wanted: &[Wanted<'_>]) -> Vec<Vec<Answer>> {
+pub async fn answers(sources: &Sources, wanted: &[WantedQuery<'_>]) -> Vec<Vec<Answer>> {
     // Made before the stream, of which the compiler can't tell otherwise that it may move between threads.
     let asked: Vec<_> = questions(wanted).into_iter().map(|question| put(sources, question).boxed()).collect();
     let asked = stream::iter(asked).buffer_unordered(AT_ONCE);
@@ -47,9 +47,9 @@ pub async fn answers(sources: &Sources, wanted: &[Wanted<'_>]) -> Vec<Vec<Answer
     answers.into_iter().map(|(_, answer)| answer).collect()
 }
 
-fn questions<'a>(wanted: &[Wanted<'a>]) -> Vec<Question<'a>> {
+fn questions<'a>(wanted: &[WantedQuery<'a>]) -> Vec<Question<'a>> {
     let mut questions = Vec::new();
-    let mut alike: BTreeMap<(&str, Moments, &str), Vec<Numbered<'a>>> = BTreeMap::new();
+    let mut alike: BTreeMap<(&str, Moments, &str), Vec<NumberedQuery<'a>>> = BTreeMap::new();
     for (index, one) in wanted.iter().enumerate() {
         match &one.query.about {
             Some(about) => alike.entry((one.source, one.about, &about.marked)).or_default().push((index, *one)),
@@ -69,7 +69,7 @@ fn questions<'a>(wanted: &[Wanted<'a>]) -> Vec<Question<'a>> {
 }
 
 /// The value that names the member in the query.
-fn value<'a>(wanted: &Wanted<'a>) -> &'a str {
+fn value<'a>(wanted: &WantedQuery<'a>) -> &'a str {
     wanted.query.about.as_ref().map_or("", |about| &about.value)
 }
 
@@ -78,7 +78,7 @@ async fn put(sources: &Sources, question: Question<'_>) -> Vec<(usize, Vec<Answe
         Question::One(one) => return vec![alone(sources, one).await],
         Question::Many(batch, members) => (batch, members),
     };
-    let Some((_, Wanted { source, about, .. })) = members.first() else { return Vec::new() };
+    let Some((_, WantedQuery { source, about, .. })) = members.first() else { return Vec::new() };
     let together = sources.ask_about(source, &batch.query, *about, deadline()).await;
     // One of them may have spoilt it for all; asked for itself, each gets its own answer.
     let spoilt = |answer: &Answer| {
@@ -104,8 +104,8 @@ async fn put(sources: &Sources, question: Question<'_>) -> Vec<(usize, Vec<Answe
     members.iter().map(|(index, _)| *index).zip(answers).collect()
 }
 
-async fn alone(sources: &Sources, (index, wanted): Numbered<'_>) -> (usize, Vec<Answer>) {
-    let Wanted { source, query, about } = wanted;
+async fn alone(sources: &Sources, (index, wanted): NumberedQuery<'_>) -> (usize, Vec<Answer>) {
+    let WantedQuery { source, query, about } = wanted;
     (index, sources.ask_about(source, &query.text, about, deadline()).await)
 }
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use federated_store::{Fence, Op, TxnOutcome, When};
 use rollout_core::{
-    Answer, AnsweredAsk, Ask, Asked, Measurement, Millis, Sample, SampleKey, Whom, measurements_due, round_of,
+    Answer, AnsweredAsk, Ask, DueMeasurements, Measurement, Millis, Sample, SampleKey, Whom, measurements_due, round_of,
 };
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::questions::{self, Wanted};
+use super::questions::{self, WantedQuery};
 use super::{Moments, members, promql};
 use crate::bus::Dirty;
 use crate::world::World;
@@ -41,12 +41,12 @@ struct Rounds {
     /// Rollouts that are being measured, by their tasks: a series must not be measured twice at a time, or one would
     /// not count.
     under_way: HashMap<Id, String>,
-    tasks: JoinSet<Written>,
+    tasks: JoinSet<WriteOutcome>,
 }
 
 /// The outcome of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Written {
+enum WriteOutcome {
     Yes,
     No,
     Fenced,
@@ -75,17 +75,17 @@ impl Rounds {
 
     /// The rollouts that are to be looked at after a round; none when another leader has taken over. A round that
     /// panicked counts as one that could not be written: the rollout is measured again, and the others don't notice.
-    fn settle(&mut self, ended: Result<(Id, Written), JoinError>) -> Option<BTreeSet<String>> {
+    fn settle(&mut self, ended: Result<(Id, WriteOutcome), JoinError>) -> Option<BTreeSet<String>> {
         let (id, written) = ended.unwrap_or_else(|error| {
             tracing::error!(rollout = self.under_way.get(&error.id()), %error, "a measurement panicked");
             self.world.metrics.invariant_violations.inc();
-            (error.id(), Written::No)
+            (error.id(), WriteOutcome::No)
         });
         let uid = self.under_way.remove(&id);
         match written {
-            Written::Fenced => None,
-            Written::Yes => Some(uid.into_iter().collect()),
-            Written::No => {
+            WriteOutcome::Fenced => None,
+            WriteOutcome::Yes => Some(uid.into_iter().collect()),
+            WriteOutcome::No => {
                 let at = clock::now_millis() + RETRY_PAUSE_MILLIS;
                 self.due.extend(uid.map(|uid| (uid, at)));
                 Some(BTreeSet::new())
@@ -137,13 +137,13 @@ impl Rounds {
 }
 
 /// One round over all series of a rollout that are due.
-async fn round(world: Arc<World>, fence: Fence, uid: String, asked: Asked) -> Written {
+async fn round(world: Arc<World>, fence: Fence, uid: String, asked: DueMeasurements) -> WriteOutcome {
     let started = std::time::Instant::now();
-    let Asked { asks, obsolete, next_at: _ } = asked;
+    let DueMeasurements { asks, obsolete, next_at: _ } = asked;
     let (samples, kept) = measure(&world, &uid, asks).await;
     let operations = kept.into_iter().chain(operations(&uid, &samples, &obsolete)).collect();
     let written = write(&world, fence, &uid, operations).await;
-    let word = if written == Written::Yes { "ok" } else { "error" };
+    let word = if written == WriteOutcome::Yes { "ok" } else { "error" };
     world.metrics.observe("measure", word, started);
     written
 }
@@ -180,7 +180,7 @@ async fn answers(world: &World, asked: &[Ask]) -> Vec<Vec<Answer>> {
     if let Some(asks) = of_members {
         return members::answers(world, &asks).await;
     }
-    let wanted: Vec<Wanted<'_>> = asked.iter().flat_map(|ask| wanted(ask, Moments::At(ask.at))).collect();
+    let wanted: Vec<WantedQuery<'_>> = asked.iter().flat_map(|ask| wanted(ask, Moments::At(ask.at))).collect();
     let answers = questions::answers(&world.sources, &wanted).await;
     let mut answers = answers.into_iter().flatten().map(plain);
     asked.iter().map(|ask| answers.by_ref().take(ask.queries.len()).collect()).collect()
@@ -194,13 +194,13 @@ fn of_member(ask: &Ask) -> Option<(&str, &Ask)> {
 }
 
 /// All queries of a measurement that a source is asked for.
-pub(crate) fn wanted(ask: &Ask, about: Moments) -> impl Iterator<Item = Wanted<'_>> {
+pub(crate) fn wanted(ask: &Ask, about: Moments) -> impl Iterator<Item = WantedQuery<'_>> {
     let source = match &ask.asked {
         Whom::Source(source) => source,
         // No gate has both: there is no source of this name.
         Whom::Member(_) => "",
     };
-    ask.queries.iter().map(move |query| Wanted { source, query, about })
+    ask.queries.iter().map(move |query| WantedQuery { source, query, about })
 }
 
 /// The answer as core takes it: which labels a series has plays no part.
@@ -241,23 +241,23 @@ fn operations(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]
 
 /// Writes samples on condition that the rollout is as it was seen: if its records were removed meanwhile, nothing would
 /// ever remove the samples.
-async fn write(world: &World, fence: Fence, uid: &str, operations: Vec<Op>) -> Written {
+async fn write(world: &World, fence: Fence, uid: &str, operations: Vec<Op>) -> WriteOutcome {
     for some in operations.chunks(WRITTEN_AT_ONCE) {
         let Some(revision) = world.pictures.mirror().rollout(uid).map(|stored| stored.header_revision) else {
-            return Written::Yes;
+            return WriteOutcome::Yes;
         };
         let unchanged = When::At { key: keys::header(uid), revision };
         match world.store.txn(Some(fence), vec![unchanged], some.to_vec()).await {
             Ok(TxnOutcome::Committed { revision }) => world.pictures.await_mirror(revision).await,
-            Ok(TxnOutcome::Fenced) => return Written::Fenced,
-            Ok(TxnOutcome::Conflict { .. }) => return Written::No,
+            Ok(TxnOutcome::Fenced) => return WriteOutcome::Fenced,
+            Ok(TxnOutcome::Conflict { .. }) => return WriteOutcome::No,
             Err(error) => {
                 tracing::warn!(uid, error = crate::logging::with_causes(&error), "samples were not written");
-                return Written::No;
+                return WriteOutcome::No;
             }
         }
     }
-    Written::Yes
+    WriteOutcome::Yes
 }
 
 fn millis(millis: Millis) -> Duration {

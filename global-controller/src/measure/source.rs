@@ -4,7 +4,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use prometheus_asker::{Answer, Failure, Health, Judged, Moments, Question, Reply, ask};
+use prometheus_asker::{Answer, Failure, Health, JudgedReply, Moments, Question, Reply, ask};
 use reqwest::Client;
 use reqwest::header::HeaderValue;
 use tokio::sync::Semaphore;
@@ -102,7 +102,7 @@ impl Source {
         authorization: Option<HeaderValue>,
         question: Question<'_>,
         deadline: Instant,
-    ) -> Judged {
+    ) -> JudgedReply {
         let limit = self.config.timeout.min(deadline.saturating_duration_since(Instant::now()));
         let mut judged = ask(client.clone(), &self.config.address, authorization, question, limit).await;
         if limit < self.config.timeout && judged == (Reply::failed(Failure::Timeout), Health::Ill) {

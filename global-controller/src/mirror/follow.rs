@@ -44,14 +44,14 @@ async fn follow(world: &World) {
 
 /// The content of the store as it was read, page by page. Pages together are no snapshot: each key is as of its own
 /// page's revision.
-struct Loaded {
+struct FirstRead {
     mirror: Mirror,
     first_revision: u64,
     /// (last key, revision) of each page; the last page's reaches to the end.
     pages: Vec<(Option<String>, u64)>,
 }
 
-impl Loaded {
+impl FirstRead {
     /// True if the page that this key is on shows the revision already.
     fn covers(&self, key: &str, revision: u64) -> bool {
         let page = self.pages.iter().find(|(last, _)| last.as_deref().is_none_or(|last| key <= last));
@@ -61,8 +61,8 @@ impl Loaded {
 
 /// Reads everything but the decisions and the journal: nobody needs them here, and they are large. What is on the page
 /// where they begin is read and let go.
-async fn load(store: &Store) -> Result<Loaded, ReadError> {
-    let mut loaded = Loaded { mirror: Mirror::default(), first_revision: 0, pages: Vec::new() };
+async fn load(store: &Store) -> Result<FirstRead, ReadError> {
+    let mut loaded = FirstRead { mirror: Mirror::default(), first_revision: 0, pages: Vec::new() };
     let mut after: Option<String> = None;
     loop {
         let page = store.range("", after.as_deref(), PAGE).await?;
@@ -84,7 +84,7 @@ async fn load(store: &Store) -> Result<Loaded, ReadError> {
 }
 
 /// Applies the changes of the store to the mirror. True: history was missed; false: the store was closed.
-async fn watch(world: &World, loaded: &Loaded) -> bool {
+async fn watch(world: &World, loaded: &FirstRead) -> bool {
     let mut events = world.store.watch("", loaded.first_revision);
     while let Some(event) = events.next().await {
         match event {

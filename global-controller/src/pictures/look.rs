@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use crds::ClusterScopeRolloutStatus;
 use rollout_core::{
-    Claims, Concern, Desired, HeardAlerts, HubFacts, HubMember, Inputs, Map, MemberFacts, Problem, Reachability,
+    Claims, Concern, DesiredState, HeardAlerts, HubFacts, HubMember, Inputs, Map, MemberFacts, Problem, Reachability,
     Recovery, Rewound, RolloutState, Summary, order, summarize,
 };
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ impl Pictures {
             let hub = self.hub();
             (hub.actions().open(uid), hub.is_fresh(Instant::now()), hub.has_ended(uid))
         };
-        let desired = object.map_or(Desired::Deleted { generation: 0 }, |object| object.desired().clone());
+        let desired = object.map_or(DesiredState::Deleted { generation: 0 }, |object| object.desired().clone());
         let (desired, hub_member) = self.with_hub_member(desired, uid, members);
         let mirror = self.mirror();
         let stored = mirror.rollout(uid).cloned();
@@ -97,7 +97,12 @@ impl Pictures {
 
     /// The member that is the hub, for a rollout of objects there; and the specification, unless something about its place
     /// speaks against it.
-    fn with_hub_member(&self, desired: Desired, uid: &str, members: &Map<MemberFacts>) -> (Desired, Option<HubMember>) {
+    fn with_hub_member(
+        &self,
+        desired: DesiredState,
+        uid: &str,
+        members: &Map<MemberFacts>,
+    ) -> (DesiredState, Option<HubMember>) {
         let wanted = desired.rollout().and_then(|rollout| rollout.payload.as_ref());
         let is_on_hub = wanted.map(|payload| payload.content.is_on_hub()).or_else(|| {
             let mirror = self.mirror();
@@ -105,7 +110,7 @@ impl Pictures {
         });
         let is_on_hub = is_on_hub == Some(true);
         let desired = match self.out_of_place(&desired, is_on_hub, members) {
-            Some(problem) => Desired::Invalid { generation: desired.generation(), problems: [problem].into() },
+            Some(problem) => DesiredState::Invalid { generation: desired.generation(), problems: [problem].into() },
             None => desired,
         };
         if !is_on_hub {
@@ -130,7 +135,7 @@ impl Pictures {
     }
 
     /// The reason why a rollout can't be where its objects are said to be.
-    fn out_of_place(&self, desired: &Desired, is_on_hub: bool, members: &Map<MemberFacts>) -> Option<Problem> {
+    fn out_of_place(&self, desired: &DesiredState, is_on_hub: bool, members: &Map<MemberFacts>) -> Option<Problem> {
         let rollout = desired.rollout()?;
         let problem = |message: String| Problem {
             field: "spec.workload.location".to_owned(),

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use crds::{AgentInfo, ClusterScopeRollout, MemberCluster, MemberClusterSpec};
-use rollout_core::{Desired, Map, MemberFacts, Reachability};
+use rollout_core::{DesiredState, Map, MemberFacts, Reachability};
 use serde_json::{Value, json};
 
 use super::*;
@@ -111,5 +111,5 @@ fn semantics_50_objects_on_the_hub_need_the_hub_as_a_member() {
     let desired = || pictures.look("u", &pictures.member_facts()).inputs.desired;
     assert!(format!("{:?}", desired()).contains("kubectl clusterrollout enroll hub"), "{:?}", desired());
     pictures.change_hub(|hub| hub.add_member("hub"));
-    assert!(matches!(desired(), Desired::Present { .. }));
+    assert!(matches!(desired(), DesiredState::Present { .. }));
 }

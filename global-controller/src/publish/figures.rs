@@ -29,13 +29,13 @@ struct OfRollout {
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Ended {
+struct OutcomeLabels {
     rollout: String,
     outcome: &'static str,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Judged {
+struct VerdictLabels {
     rollout: String,
     verdict: &'static str,
 }
@@ -45,16 +45,16 @@ type Durations<L> = Family<L, Histogram, fn() -> Histogram>;
 /// The figures of all rollouts.
 #[derive(Clone, Debug)]
 pub(crate) struct Figures {
-    known: Arc<Mutex<BTreeMap<String, Known>>>,
-    runs: Durations<Ended>,
+    known: Arc<Mutex<BTreeMap<String, StatusFigures>>>,
+    runs: Durations<OutcomeLabels>,
     waves: Durations<OfRollout>,
     first_members: Durations<OfRollout>,
-    gates: Family<Judged, Counter>,
+    gates: Family<VerdictLabels, Counter>,
 }
 
 /// The part of a rollout's status that is figures.
 #[derive(Clone, Debug)]
-struct Known {
+struct StatusFigures {
     phase: Option<Phase>,
     counts: Counts,
     run: i64,
@@ -105,8 +105,8 @@ impl Figures {
         if !known.contains_key(name) && known.len() >= MOST {
             return;
         }
-        let old = known.get(name).cloned().unwrap_or_else(|| Known::of(before));
-        let mut new = Known::of(after);
+        let old = known.get(name).cloned().unwrap_or_else(|| StatusFigures::of(before));
+        let mut new = StatusFigures::of(after);
         let seconds = |since: Millis| f64::from(i32::try_from((now - since).max(0) / 1000).unwrap_or(i32::MAX));
         let of = || OfRollout { rollout: name.to_owned() };
         let is_new = old.run != new.run;
@@ -124,12 +124,12 @@ impl Figures {
                 self.first_members.get_or_create(&of()).observe(seconds(started));
             }
             if let Some(phase) = new.phase.filter(|_| new.has_ended && (is_new || !old.has_ended)) {
-                let ended = Ended { rollout: name.to_owned(), outcome: phase.as_str() };
+                let ended = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
                 self.runs.get_or_create(&ended).observe(seconds(started));
             }
         }
         if let Some(verdict) = new.verdict.filter(|_| is_new || old.verdict != new.verdict) {
-            self.gates.get_or_create(&Judged { rollout: name.to_owned(), verdict: verdict.as_str() }).inc();
+            self.gates.get_or_create(&VerdictLabels { rollout: name.to_owned(), verdict: verdict.as_str() }).inc();
         }
         known.insert(name.to_owned(), new);
     }
@@ -144,10 +144,10 @@ impl Figures {
             self.waves.remove(&of);
             self.first_members.remove(&of);
             for phase in [Phase::Succeeded, Phase::RolledBack, Phase::Failed] {
-                self.runs.remove(&Ended { rollout: rollout.clone(), outcome: phase.as_str() });
+                self.runs.remove(&OutcomeLabels { rollout: rollout.clone(), outcome: phase.as_str() });
             }
             for verdict in [Verdict::Pass, Verdict::Fail, Verdict::Inconclusive, Verdict::NoData] {
-                self.gates.remove(&Judged { rollout: rollout.clone(), verdict: verdict.as_str() });
+                self.gates.remove(&VerdictLabels { rollout: rollout.clone(), verdict: verdict.as_str() });
             }
         }
     }
@@ -157,12 +157,12 @@ impl Figures {
         self.lock().clear();
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, StatusFigures>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl StatusFigures {
     fn of(status: &ClusterScopeRolloutStatus) -> Self {
         let steps = status.step_summary.split_once('/').and_then(|(_, steps)| steps.parse().ok());
         Self {
@@ -197,7 +197,7 @@ impl Known {
 impl Collector for Figures {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), Error> {
         let known = self.lock();
-        let mut each = |name, help, unit: Option<&Unit>, value: &dyn Fn(&Known) -> Option<i64>| {
+        let mut each = |name, help, unit: Option<&Unit>, value: &dyn Fn(&StatusFigures) -> Option<i64>| {
             let mut metric = encoder.encode_descriptor(name, help, unit, MetricType::Gauge)?;
             for (rollout, one) in known.iter() {
                 if let Some(value) = value(one) {

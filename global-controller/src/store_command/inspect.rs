@@ -84,7 +84,7 @@ async fn fetch(connection: &Connection, place: &Path) -> Result<Backup> {
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct ReplicaInspection {
     replicas: Vec<Inspection>,
     unreachable: Vec<String>,
 }
@@ -93,14 +93,14 @@ async fn show(source: &Source, output: Output) -> Result<()> {
     let shown = match source {
         Source::Folder(folder) => {
             let found = inspect::folder(folder, &std::env::temp_dir())?;
-            Shown { replicas: vec![found], unreachable: Vec::new() }
+            ReplicaInspection { replicas: vec![found], unreachable: Vec::new() }
         }
         Source::Running(Connection { client, cluster, urls }) => {
             let (replicas, unreachable) = inspect::live(client, cluster, urls).await?;
-            Shown { replicas, unreachable }
+            ReplicaInspection { replicas, unreachable }
         }
     };
-    output.print(&shown, |Shown { replicas, unreachable }| {
+    output.print(&shown, |ReplicaInspection { replicas, unreachable }| {
         let mut text = replicas.iter().map(describe).collect::<Vec<_>>().join("\n");
         for reason in unreachable {
             let _ = write!(text, "\nno answer   {reason}");
@@ -147,25 +147,25 @@ fn contents(state: &Contents) -> String {
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct ListedKey {
     key: String,
     revision: u64,
     bytes: usize,
 }
 
 fn list(contents: &Backup, prefix: &str, output: Output) -> Result<()> {
-    let mut keys: Vec<Listed> = Vec::new();
+    let mut keys: Vec<ListedKey> = Vec::new();
     loop {
         let (items, more) = contents.page(prefix, keys.last().map(|last| last.key.as_str()), PAGE);
         let listed =
-            items.into_iter().map(|KeyValue { key, value, revision }| Listed { key, revision, bytes: value.len() });
+            items.into_iter().map(|KeyValue { key, value, revision }| ListedKey { key, revision, bytes: value.len() });
         keys.extend(listed);
         if !more {
             break;
         }
     }
     output.print(&keys, |keys| {
-        let lines = keys.iter().map(|Listed { key, revision, bytes }| format!("{revision:>12} {bytes:>9} {key}"));
+        let lines = keys.iter().map(|ListedKey { key, revision, bytes }| format!("{revision:>12} {bytes:>9} {key}"));
         format!("    revision     bytes key\n{}", lines.collect::<Vec<_>>().join("\n"))
     })
 }

@@ -51,7 +51,7 @@ pub async fn run(command: StoreCommand) -> Result<()> {
 
 /// The controller's configuration, as every subcommand that needs it takes it.
 #[derive(Debug, clap::Args)]
-struct Configured {
+struct ConfigArguments {
     /// Configuration of the controller: a YAML file.
     #[arg(long, env = CONFIG)]
     config: PathBuf,
@@ -60,7 +60,7 @@ struct Configured {
     id: Option<String>,
 }
 
-impl Configured {
+impl ConfigArguments {
     fn read(&self) -> Result<Config> {
         read_config(&self.config, self.id.as_deref())
     }

@@ -9,18 +9,18 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 
 use super::output::{self, Output};
-use super::{Configured, STREAM, now_seconds};
+use super::{ConfigArguments, STREAM, now_seconds};
 use crate::keys;
 
 /// Arguments of `store restore`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArguments,
     /// The backup; "-" reads it from standard input.
     #[arg(long)]
     from: PathBuf,
-    /// Replaces this replica's folder at its next start, and keeps the present one beside it as FOLDER.previous. The
+    /// Replaces this replica's folder at its next start within an hour, and keeps the present one beside it as FOLDER.previous. The
     /// replica may run meanwhile, as a pod must for kubectl exec.
     #[arg(long)]
     at_next_start: bool,
@@ -36,7 +36,7 @@ pub struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Restored {
+struct RestoreResult {
     replica: String,
     folder: PathBuf,
     epoch: u64,
@@ -65,9 +65,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     };
     let prepare = if *at_next_start { restore::prepare_next } else { restore::prepare };
     prepare(&backup, &request)?;
-    let start = if *at_next_start { "restart" } else { "start" };
-    let restored = Restored { replica: config.id, folder: config.data_dir, epoch, backup: backup.summary().clone() };
-    output.print(&restored, |Restored { replica, folder, epoch, backup }| {
+    let start = if *at_next_start { "within an hour restart" } else { "start" };
+    let restored =
+        RestoreResult { replica: config.id, folder: config.data_dir, epoch, backup: backup.summary().clone() };
+    output.print(&restored, |RestoreResult { replica, folder, epoch, backup }| {
         format!(
             "{}\nrestored  replica {replica} in {}, epoch {epoch} or the highest of all replicas'\n\
              next      restore the other replicas from the same file, then {start} all of them",

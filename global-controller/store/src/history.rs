@@ -35,7 +35,7 @@ pub(crate) enum Next {
     Compacted { latest: u64 },
     /// The next revision with changes under the prefix.
     Found { revision: u64, changes: Vec<Change> },
-    /// Nothing under the prefix up to and with this revision.
+    /// Nothing under the prefix up to and including this revision.
     Nothing { upto: u64, more: bool },
 }
 
@@ -96,10 +96,10 @@ impl History {
 }
 
 fn size(changes: &Changes) -> usize {
-    const FIXED: usize = 64;
+    const OVERHEAD_BYTES: usize = 64;
     let values = changes
         .changes
         .iter()
-        .map(|change| FIXED + change.key.len() + change.value.as_ref().map_or(0, bytes::Bytes::len));
-    FIXED + values.sum::<usize>()
+        .map(|change| OVERHEAD_BYTES + change.key.len() + change.value.as_ref().map_or(0, bytes::Bytes::len));
+    OVERHEAD_BYTES + values.sum::<usize>()
 }

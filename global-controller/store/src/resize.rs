@@ -49,6 +49,12 @@ impl Embedded {
         self.shared().removed.load(Ordering::Relaxed)
     }
 
+    /// True if this replica has a vote, as far as it knows.
+    pub fn votes(&self) -> bool {
+        let shared = self.shared();
+        shared.peer_by_number(shared.number()).is_some_and(|own| own.role == Role::Voter)
+    }
+
     /// True while a store may count on this replica: it has entered one, and was not removed.
     pub fn is_member(&self) -> bool {
         self.shared().identity().formation.is_some() && !self.is_removed()

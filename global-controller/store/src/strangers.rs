@@ -34,7 +34,8 @@ async fn ask_all(shared: &Shared) {
         let Some(roster) = hello.roster.filter(|_| hello.formation == identity.formation) else { continue };
         let known = shared.roster.borrow().by_id(&hello.id).map(|peer| peer.incarnation);
         // One that knows exactly this replica tells the truth as well as one that is known here.
-        if known == Some(hello.incarnation) || roster.has(&identity) {
+        let was_removed = roster.retired.get(&identity.number) == Some(&identity.id);
+        if known == Some(hello.incarnation) || roster.has(&identity) || was_removed {
             shared.learn(roster);
         }
     }

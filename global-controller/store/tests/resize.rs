@@ -143,3 +143,23 @@ async fn a_majority_that_lost_its_folders_neither_gets_in_nor_forms_a_second_sto
     assert_eq!([0, 1, 2].map(|place| cluster.store(place).embedded().unwrap().is_member()), [false, false, true]);
     cluster.close_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folders_that_are_left_over_from_an_earlier_store_elect_no_second_leader() {
+    let mut cluster = started(3).await;
+    for place in 0..3 {
+        cluster.close(place).await;
+    }
+    std::fs::remove_dir_all(cluster.folder(0)).unwrap();
+    cluster.scale_up(1).await;
+    cluster.scale_up(3).await;
+    for _ in 0..50 {
+        step(&cluster, 3).await;
+        assert_eq!([1, 2].map(|place| cluster.store(place).leadership().borrow().leader.clone()), [None, None]);
+    }
+    for place in [1, 2] {
+        lose_folder(&mut cluster, place).await;
+    }
+    resize(&cluster, &[1, 2, 3]).await;
+    cluster.close_all().await;
+}

@@ -1,7 +1,7 @@
 //! Many members in one question, against a real Prometheus: each gets what a question of its own would have yielded.
 
 use e2e::harness::{TestFolder, wait_for};
-use global_controller::measure::{Answer, Labels, Moments, Wanted, answers};
+use global_controller::measure::{Answer, Labels, Moments, WantedQuery, answers};
 use global_controller::remote::Secrets;
 use rollout_core::{About, MEMBER_MARK, Query};
 use tokio::time::Instant;
@@ -71,8 +71,8 @@ async fn semantics_23_many_members_in_one_question_get_what_each_would_have_got_
     let at = first + (count - 1) * step;
     let queries: Vec<Query> =
         QUERIES.iter().flat_map(|template| (0..MEMBERS).map(|member| query(template, member))).collect();
-    let wanted: Vec<Wanted<'_>> =
-        queries.iter().map(|query| Wanted { source: "central", query, about: Moments::At(at) }).collect();
+    let wanted: Vec<WantedQuery<'_>> =
+        queries.iter().map(|query| WantedQuery { source: "central", query, about: Moments::At(at) }).collect();
     let together: Vec<Answer> = answers(&sources, &wanted).await.into_iter().flatten().collect();
     assert_eq!(together.len(), wanted.len());
     // Three for each query, or one for each member where it has to be.
@@ -87,7 +87,7 @@ async fn semantics_23_many_members_in_one_question_get_what_each_would_have_got_
 
     // Asked about several moments at once, each says what it says when asked about that moment.
     let about = Moments::Each { first, step, count };
-    let over: Vec<Wanted<'_>> = wanted.iter().map(|one| Wanted { about, ..*one }).collect();
+    let over: Vec<WantedQuery<'_>> = wanted.iter().map(|one| WantedQuery { about, ..*one }).collect();
     for (one, over) in wanted.iter().zip(answers(&sources, &over).await).step_by(7) {
         for (at, over) in about.all().into_iter().zip(&over) {
             let alone = sources.ask(one.source, &one.query.text, at, Instant::now() + PATIENCE).await;

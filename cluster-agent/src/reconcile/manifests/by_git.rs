@@ -6,7 +6,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::super::Reconciler;
-use super::super::git::{Claimed, GitOwner, is_at_stake};
+use super::super::git::{FieldsToSet, GitOwner, is_at_stake};
 use super::Look;
 use super::fields::owner_of;
 use super::path::{FieldPath, Step};
@@ -31,7 +31,7 @@ impl Reconciler {
         let fields = set.paths();
         let paths: Vec<String> = fields.iter().filter_map(|path| pointer(path, live)).collect();
         let object = (target.object.group(), target.object.kind.as_str(), target.object.name.as_str());
-        let claimed = Claimed { object, paths: &paths, manager: &look.manager };
+        let claimed = FieldsToSet { object, paths: &paths, manager: &look.manager };
         let set_back = |path: &FieldPath| owner_of(live, path, &look.manager).is_some_and(|who| owner.is_manager(who));
         let was_set = look.assignment.applied_hash() == Some(&look.wanted.hash);
         owner.keeps(&self.client, look.assignment, claimed, was_set && fields.iter().any(set_back)).await

@@ -6,7 +6,7 @@ use crds::ObjectRef;
 use super::super::Error;
 use super::super::ladder::Sight as _;
 use super::Look;
-use super::wanted::Wanted;
+use super::wanted::WantedObjects;
 use crate::cluster;
 
 /// An object that can't be read, with the reason.
@@ -24,7 +24,7 @@ pub(super) fn hiding(object: &ObjectRef, error: Error) -> Result<cluster::Error,
 }
 
 /// Leaves hidden objects out of what is wanted, for one look. To take them for missing would make or forget them.
-pub(super) fn leave_out<'a>(wanted: &mut Wanted, hidden: impl Iterator<Item = &'a ObjectRef>) {
+pub(super) fn leave_out<'a>(wanted: &mut WantedObjects, hidden: impl Iterator<Item = &'a ObjectRef>) {
     let hidden: Vec<&ObjectRef> = hidden.collect();
     let is_seen = |object: &ObjectRef| !hidden.iter().any(|one| one.is_same(object));
     wanted.objects.retain(|target| is_seen(&target.object));
@@ -53,8 +53,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::super::fixtures::{OURS, as_read, config, config_ref, lives, ours};
-    use super::super::state::{Kept, Snapshot, State};
-    use super::super::store::Loaded;
+    use super::super::state::{SavedObject, Snapshot, State};
+    use super::super::store::StoredState;
     use super::super::trial::Trials;
     use super::super::wanted::wanted;
     use super::super::{fields::FieldSet, sight::Lives};
@@ -85,7 +85,7 @@ mod tests {
         let mut wanted = wanted(assignment, &state, "").unwrap();
         let hidden = vec![(crds::Manifest(valve()).object(), error())];
         leave_out(&mut wanted, hidden.iter().map(|(object, _)| object));
-        let mut loaded = Loaded::default();
+        let mut loaded = StoredState::default();
         loaded.state = state;
         let manager = OURS.to_owned();
         Look { assignment, manager, wanted, loaded, lives, hidden, trials: Trials::default(), tried_back: None }
@@ -106,7 +106,7 @@ mod tests {
     fn semantics_17_objects_that_cannot_be_read_keep_no_other_from_going_back() {
         let (old, new) = (ours("a", "u1", json!({"x": "old"})), ours("a", "u1", json!({"x": "new"})));
         let set = FieldSet::of(OURS, &old).unwrap();
-        let kept = Kept::of(&config_ref("a"), Some(&old), set, true);
+        let kept = SavedObject::of(&config_ref("a"), Some(&old), set, true);
         let snapshot = Some(Snapshot { id: "before".to_owned(), objects: vec![kept] });
         let state = State { snapshot, ..State::default() };
         let mut spec = as_read(&[]).spec;

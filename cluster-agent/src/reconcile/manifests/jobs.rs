@@ -8,7 +8,7 @@ use super::super::{Error, Reconciler};
 use super::readiness::{Readiness, text};
 use super::sight::{Live, Lives};
 use super::state::State;
-use super::wanted::{Wanted, WantedObject};
+use super::wanted::{WantedObject, WantedObjects};
 use crate::assignment::{Assignment, EndedJob};
 
 /// The number of Jobs that are remembered, as the schema says.
@@ -66,7 +66,7 @@ pub(super) fn failure<'a>(assignment: &'a Assignment, target: &WantedObject, liv
 }
 
 /// All Jobs that are known to be complete, the latest last.
-pub(super) fn completed(assignment: &Assignment, wanted: &Wanted, state: &State, lives: &Lives) -> Vec<String> {
+pub(super) fn completed(assignment: &Assignment, wanted: &WantedObjects, state: &State, lives: &Lives) -> Vec<String> {
     let mut known = assignment.status.as_ref().map(|status| status.completed_jobs.clone()).unwrap_or_default();
     if wanted.is_return {
         return known;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::fields::{managed_paths, owner_of};
 use super::path::FieldPath;
-use crate::cluster::{Contested, Error};
+use crate::cluster::{ContestedField, Error};
 
 /// The number of things that one message names, of all that it counts.
 const MOST_NAMED: usize = 3;
@@ -24,7 +24,7 @@ pub(super) fn contested(object: &ObjectRef, fields: Vec<String>) -> String {
 }
 
 /// The message about one field that belongs to somebody else, with what would change if it were taken over.
-pub(super) fn claim(field: &Contested, live: &Value, would: &Value) -> String {
+pub(super) fn claim(field: &ContestedField, live: &Value, would: &Value) -> String {
     let mut paths = managed_paths(would).into_iter().chain(managed_paths(live));
     let path = paths.find(|path| path.to_string() == field.field);
     let change = match path.and_then(|path| Some((path.find(live)?, path.find(would)?))) {
@@ -140,8 +140,9 @@ mod tests {
 
     #[test]
     fn semantics_14_fields_of_others_are_named_with_their_owners() {
-        let field = |field: &str, manager: &str| Contested { field: field.to_owned(), manager: manager.to_owned() };
-        let claim = |field: &Contested| claim(field, &Value::Null, &Value::Null);
+        let field =
+            |field: &str, manager: &str| ContestedField { field: field.to_owned(), manager: manager.to_owned() };
+        let claim = |field: &ContestedField| claim(field, &Value::Null, &Value::Null);
         let one = contested(&object(), vec![claim(&field(".spec.replicas", "hpa"))]);
         assert_eq!(one, "Deployment shop/web: .spec.replicas belongs to 'hpa'");
         let said = all(vec![one], Vec::new());

@@ -12,7 +12,7 @@ use super::hitches::Hitches;
 use super::kinds::Kind;
 use super::objects::{self, How};
 use super::sight::Live;
-use super::state::{Entry, Kept, id, is_first, is_going, uid};
+use super::state::{Entry, SavedObject, id, is_first, is_going, uid};
 use super::wanted::WantedObject;
 use super::{Halt, Look, phases, readiness, refusals, stages, store};
 use crate::cluster;
@@ -178,7 +178,7 @@ impl Reconciler {
         let (before, applied) = self.set_one(look, target, &kind).await.map_err(|error| Halt::of(object, error))?;
         if let Some(before) = before.filter(|_| !look.wanted.is_return) {
             let altered = FieldSet::difference(&before, &applied);
-            look.loaded.state.keep_more(&Kept::of(object, Some(&before), altered, false));
+            look.loaded.state.keep_more(&SavedObject::of(object, Some(&before), altered, false));
         }
         let entry = entry(look, target, &applied);
         look.loaded.state.note(entry);

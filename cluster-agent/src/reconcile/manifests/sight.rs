@@ -12,8 +12,8 @@ use super::fields::{FieldSet, owner_of};
 use super::jobs;
 use super::readiness::Readiness;
 use super::scale::ReplicasPath;
-use super::state::{Kept, State, id, is_going};
-use super::wanted::{Wanted, WantedObject};
+use super::state::{SavedObject, State, id, is_going};
+use super::wanted::{WantedObject, WantedObjects};
 use crate::assignment::Assignment;
 
 /// The number of objects that a message names, of those that it counts.
@@ -56,11 +56,11 @@ impl Lives {
 
 /// The objects of a rollout, held against what they are to be.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen<'a> {
+pub struct ObjectsComparison<'a> {
     /// The assignment that the objects belong to.
     pub assignment: &'a Assignment,
     /// The state that the objects are to have.
-    pub wanted: &'a Wanted,
+    pub wanted: &'a WantedObjects,
     /// The record of what was applied.
     pub state: &'a State,
     /// The objects as they are now.
@@ -72,7 +72,7 @@ pub struct Seen<'a> {
     pub manager: &'a str,
 }
 
-impl Seen<'_> {
+impl ObjectsComparison<'_> {
     /// True if one object is as it is to be.
     pub fn is_there(&self, target: &WantedObject) -> bool {
         target.is_there(self.state.entry(&target.object), self.lives.value(&target.object), self.manager)
@@ -89,7 +89,7 @@ impl Seen<'_> {
 
     /// All objects that the rollout sets or has set, as they are now: in the fields that it would set, that it has set,
     /// and that it looked at before.
-    pub fn now(&self) -> Vec<Kept> {
+    pub fn now(&self) -> Vec<SavedObject> {
         let mut objects: Vec<&ObjectRef> = self.wanted.objects.iter().map(|target| &target.object).collect();
         objects.extend(&self.wanted.gone);
         objects.into_iter().map(|object| self.kept(object)).collect()
@@ -97,7 +97,7 @@ impl Seen<'_> {
 
     /// All objects as in [`Self::now`], with all that would become of them: defaults that come and go, and what
     /// policies make of the rest.
-    pub fn before(&self) -> Vec<Kept> {
+    pub fn before(&self) -> Vec<SavedObject> {
         let mut all = self.now();
         for kept in &mut all {
             // One that is dropped may be deleted, and has to be made again as large as it was.
@@ -111,14 +111,14 @@ impl Seen<'_> {
             };
             if kept.fields.is_some() {
                 let set = kept.set.union(&FieldSet::difference(live, would));
-                *kept = Kept::of(&kept.object, Some(live), set, kept.ready);
+                *kept = SavedObject::of(&kept.object, Some(live), set, kept.ready);
             }
         }
         all
     }
 
     /// The present state of one object. One that is being deleted counts as missing, which it is soon.
-    fn kept(&self, object: &ObjectRef) -> Kept {
+    fn kept(&self, object: &ObjectRef) -> SavedObject {
         let live = self.lives.get(object).filter(|live| !is_going(&live.value));
         let owned = |value: &Value| FieldSet::of(self.manager, value).unwrap_or_default();
         let mut set = live.map(|live| owned(&live.value)).unwrap_or_default();
@@ -135,7 +135,7 @@ impl Seen<'_> {
             set.remove(&target.replicas.names());
         }
         let is_ready = live.is_some_and(|live| live.readiness.is_fine());
-        Kept::of(object, live.map(|live| &live.value), set, is_ready)
+        SavedObject::of(object, live.map(|live| &live.value), set, is_ready)
     }
 
     /// The changes that others have made, in words: who made the first one, and all that was changed, with other
@@ -226,7 +226,7 @@ impl Seen<'_> {
     }
 }
 
-impl Sight for Seen<'_> {
+impl Sight for ObjectsComparison<'_> {
     fn wanted_hash(&self) -> String {
         self.wanted.hash.clone()
     }

@@ -58,11 +58,14 @@ impl Case {
         Assignment::of(&object)
     }
 
-    fn with<T>(&self, ask: impl FnOnce(&Assignment, &Seen<'_>) -> T) -> T {
+    fn with<T>(&self, ask: impl FnOnce(&Assignment, &ObjectsComparison<'_>) -> T) -> T {
         let assignment = self.as_read();
         let wanted = wanted(&assignment, &self.state, "").unwrap();
         let (state, lives, would) = (&self.state, &self.lives, &self.would);
-        ask(&assignment, &Seen { assignment: &assignment, wanted: &wanted, state, lives, would, manager: OURS })
+        ask(
+            &assignment,
+            &ObjectsComparison { assignment: &assignment, wanted: &wanted, state, lives, would, manager: OURS },
+        )
     }
 
     fn next(&self) -> Next {
@@ -134,7 +137,7 @@ fn semantics_20_what_is_being_deleted_counts_as_missing() {
     // It is not back either, also where it need not be ready.
     let mut case = Case::applied(Some(going));
     let set = FieldSet::of(OURS, &there).unwrap();
-    let objects = vec![Kept::of(&config_ref("a"), Some(&there), set, false)];
+    let objects = vec![SavedObject::of(&config_ref("a"), Some(&there), set, false)];
     case.state.snapshot = Some(super::super::state::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Return;
     assert_eq!(case.answer().outcome, Outcome::Progressing);
@@ -226,8 +229,8 @@ fn semantics_13_a_return_is_done_when_all_is_as_before_and_what_came_since_is_go
     let mut case = Case::applied(Some(ours("a", "u1", json!({"x": "1"}))));
     let set = FieldSet::of(OURS, &ours("a", "u1", json!({"x": "1"}))).unwrap();
     let before = live("a", "u1", json!({"x": "old"}), vec![managed(OURS, "Apply", 1, &["x"])]);
-    let missing = Kept::of(&config_ref("b"), None, FieldSet::default(), false);
-    let objects = vec![Kept::of(&config_ref("a"), Some(&before), set, true), missing];
+    let missing = SavedObject::of(&config_ref("b"), None, FieldSet::default(), false);
+    let objects = vec![SavedObject::of(&config_ref("a"), Some(&before), set, true), missing];
     case.state.snapshot = Some(super::super::state::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Return;
     assert_eq!(case.next(), Next::Set { drifted: false });
@@ -242,7 +245,7 @@ fn semantics_22_on_the_way_back_what_was_there_before_tells_who_has_changed_what
     let theirs = vec![managed(OURS, "Apply", 1, &[]), managed("kubectl-edit", "Update", 2, &["x"])];
     let mut case = Case::applied(Some(live("a", "u1", json!({"x": "9"}), theirs)));
     let before = ours("a", "u1", json!({"x": "old"}));
-    let objects = vec![Kept::of(&config_ref("a"), Some(&before), FieldSet::of(OURS, &before).unwrap(), true)];
+    let objects = vec![SavedObject::of(&config_ref("a"), Some(&before), FieldSet::of(OURS, &before).unwrap(), true)];
     case.state.snapshot = Some(super::super::state::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Return;
     case.would.clear();

@@ -23,7 +23,7 @@ pub struct State {
     /// The change that was begun last, whether or not all of it is set by now: until something else is begun, what is
     /// there may be our own doing.
     #[serde(default)]
-    pub applying: Option<Begun>,
+    pub applying: Option<BegunChange>,
     /// Objects of the rollout that are not wanted any more and stay as they are: they are never deleted, or can't be
     /// without its fields.
     #[serde(default)]
@@ -39,8 +39,8 @@ pub struct State {
 
 /// A change that was begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", from = "Written")]
-pub struct Begun {
+#[serde(rename_all = "camelCase", from = "BegunChangeFormat")]
+pub struct BegunChange {
     /// Hash of what the objects are set to.
     pub hash: String,
     /// The run of the rollout that the change belongs to; none: nobody knows.
@@ -48,10 +48,10 @@ pub struct Begun {
     pub rollout: Option<AssignedRollout>,
 }
 
-/// The forms in which [`Begun`] may be written: earlier agents wrote the hash alone, and nothing once all was set.
+/// The forms in which [`BegunChange`] may be written: earlier agents wrote the hash alone, and nothing once all was set.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Written {
+enum BegunChangeFormat {
     Hash(String),
     Whole {
         hash: String,
@@ -60,11 +60,11 @@ enum Written {
     },
 }
 
-impl From<Written> for Begun {
-    fn from(written: Written) -> Self {
+impl From<BegunChangeFormat> for BegunChange {
+    fn from(written: BegunChangeFormat) -> Self {
         match written {
-            Written::Hash(hash) => Self { hash, rollout: None },
-            Written::Whole { hash, rollout } => Self { hash, rollout },
+            BegunChangeFormat::Hash(hash) => Self { hash, rollout: None },
+            BegunChangeFormat::Whole { hash, rollout } => Self { hash, rollout },
         }
     }
 }
@@ -76,13 +76,13 @@ pub struct Snapshot {
     /// The snapshot's name, as the hub knows it. It stays the same when objects are added that are touched later.
     pub id: String,
     /// The objects.
-    pub objects: Vec<Kept>,
+    pub objects: Vec<SavedObject>,
 }
 
 /// One object as it was at one time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Kept {
+pub struct SavedObject {
     /// The reference to the object.
     pub object: ObjectRef,
     /// metadata.uid; none where it was missing.
@@ -118,7 +118,7 @@ pub struct Entry {
     pub seen: Option<String>,
 }
 
-impl Kept {
+impl SavedObject {
     /// The present state of an object in these fields.
     pub fn of(object: &ObjectRef, live: Option<&Value>, set: FieldSet, ready: bool) -> Self {
         let fields = live.map(|live| set.project(live));
@@ -140,7 +140,7 @@ impl Kept {
 }
 
 /// The name of a state of objects: a hash of the values of their fields, and of which are missing.
-pub fn id(objects: &[Kept]) -> String {
+pub fn id(objects: &[SavedObject]) -> String {
     let mut all: Vec<(&ObjectRef, &Option<Value>)> = objects.iter().map(|kept| (&kept.object, &kept.fields)).collect();
     all.sort_by_key(|(object, _)| *object);
     // Plain data: there is nothing in it that can't be written as JSON. Keys of maps are sorted.
@@ -255,20 +255,20 @@ impl State {
 
     /// Notes what is to be written before the objects are set to what has this hash, for this run. `now` is what all of
     /// them are at present.
-    pub fn begin(&mut self, hash: &str, rollout: &AssignedRollout, now: &[Kept]) {
-        for Kept { object, uid, .. } in now {
+    pub fn begin(&mut self, hash: &str, rollout: &AssignedRollout, now: &[SavedObject]) {
+        for SavedObject { object, uid, .. } in now {
             if self.entry(object).is_none() {
                 let (object, uid) = (object.clone(), uid.clone());
                 self.inventory.push(Entry { object, uid, created: false, body: None, seen: None });
             }
         }
-        self.applying = Some(Begun { hash: hash.to_owned(), rollout: Some(rollout.clone()) });
+        self.applying = Some(BegunChange { hash: hash.to_owned(), rollout: Some(rollout.clone()) });
         self.tried_back = None;
         self.left_behind.retain(|object| !now.iter().any(|kept| kept.object.is_same(object)));
     }
 
     /// Keeps what an object was in fields of which only the change itself has told that it alters them.
-    pub fn keep_more(&mut self, kept: &Kept) {
+    pub fn keep_more(&mut self, kept: &SavedObject) {
         let mut objects = self.snapshot.iter_mut().flat_map(|snapshot| &mut snapshot.objects);
         if let Some(known) = objects.find(|known| known.object.is_same(&kept.object)) {
             known.extend(kept);
@@ -279,7 +279,7 @@ impl State {
     /// the hub wants to return to: what was kept under it is only added to. Under a new name all begins anew, also when
     /// what was observed under it has changed since: nothing has been applied that would not have been kept first.
     /// `is_touched`: there are objects with fields of the rollout.
-    pub fn keep(&mut self, previous: Option<&str>, (found, now): (String, &[Kept]), is_touched: bool) {
+    pub fn keep(&mut self, previous: Option<&str>, (found, now): (String, &[SavedObject]), is_touched: bool) {
         let name = previous.unwrap_or(&found).to_owned();
         match &mut self.snapshot {
             Some(snapshot) if snapshot.id == name => {

@@ -16,11 +16,11 @@ fn run(number: i64) -> AssignedRollout {
     AssignedRollout { name: "checkout".to_owned(), uid: "uid-1".to_owned(), run: number }
 }
 
-fn kept(name: &str, live: Option<&Value>, keys: &[&str]) -> Kept {
-    Kept::of(&config_ref(name), live, set(keys), true)
+fn kept(name: &str, live: Option<&Value>, keys: &[&str]) -> SavedObject {
+    SavedObject::of(&config_ref(name), live, set(keys), true)
 }
 
-fn with_snapshot(objects: Vec<Kept>) -> State {
+fn with_snapshot(objects: Vec<SavedObject>) -> State {
     State { snapshot: Some(Snapshot { id: "before".to_owned(), objects }), ..State::default() }
 }
 
@@ -33,7 +33,7 @@ fn the_name_of_what_objects_are_tells_values_and_missing_ones_apart_and_nothing_
     let [first, second] = both.clone();
     assert_eq!(id(&[second.clone(), first.clone()]), name);
     let again = ours("a", "another uid", json!({"x": "1", "not looked at": "1"}));
-    assert_eq!(id(&[Kept { ready: false, ..kept("a", Some(&again), &["x"]) }, second.clone()]), name);
+    assert_eq!(id(&[SavedObject { ready: false, ..kept("a", Some(&again), &["x"]) }, second.clone()]), name);
     let other = ours("a", "u1", json!({"x": "2"}));
     let empty = ours("a", "u1", json!({}));
     for changed in [Some(&other), Some(&empty), None] {

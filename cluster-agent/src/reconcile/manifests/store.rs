@@ -1,4 +1,4 @@
-//! The `ConfigMap` that keeps the [`State`] of one rollout. Client required.
+//! The `ConfigMap` that keeps the [`State`] of one rollout. Calls the member's API server.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub enum Error {
 
 /// A state as it was read; writing it back fails when somebody else wrote in between.
 #[derive(Clone, Debug, Default)]
-pub struct Loaded {
+pub struct StoredState {
     /// The state; empty when it was lost or never existed.
     pub state: State,
     object: Option<ConfigMap>,
@@ -61,21 +61,21 @@ impl Store {
     }
 
     /// Reads a state from a quorum.
-    pub async fn read(&self, rollout: &str) -> Result<Loaded, cluster::Error> {
+    pub async fn read(&self, rollout: &str) -> Result<StoredState, cluster::Error> {
         let name = name(rollout);
         let object = call("read the record of what was applied", self.api.get_opt(&name)).await?;
         let text = object.as_ref().and_then(|object| object.data.as_ref()?.get(KEY));
         let state = text.and_then(|text| {
-            // Damaged is lost.
+            // A damaged record counts as missing.
             let damaged =
                 |error: &serde_json::Error| tracing::error!(rollout, %error, "the record of a rollout is damaged");
             serde_json::from_str(text).inspect_err(damaged).ok()
         });
-        Ok(Loaded { state: state.unwrap_or_default(), object })
+        Ok(StoredState { state: state.unwrap_or_default(), object })
     }
 
     /// Writes a state over what was `loaded`. A conflict means: read again.
-    pub async fn write(&self, rollout: &str, loaded: &mut Loaded) -> Result<(), Error> {
+    pub async fn write(&self, rollout: &str, loaded: &mut StoredState) -> Result<(), Error> {
         // Plain data: writing it to memory can't fail.
         let text = serde_json::to_string(&loaded.state).unwrap_or_default();
         if text.len() > MAX_BYTES {
@@ -96,7 +96,7 @@ impl Store {
     }
 
     /// Deletes a state that was `loaded`; one that is not there, or was written since, is fine.
-    pub async fn delete(&self, rollout: &str, loaded: &Loaded) -> Result<(), cluster::Error> {
+    pub async fn delete(&self, rollout: &str, loaded: &StoredState) -> Result<(), cluster::Error> {
         let Some(object) = &loaded.object else { return Ok(()) };
         let name = name(rollout);
         match call("delete the record of what was applied", self.api.delete(&name, &only(object))).await {

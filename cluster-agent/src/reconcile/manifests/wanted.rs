@@ -21,7 +21,7 @@ const LOST: &str = "there is no record of what was there before this rollout tou
 
 /// The state that the objects of a rollout are to have.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Wanted {
+pub struct WantedObjects {
     /// Hash of this state, as it is reported once it is there.
     pub hash: String,
     /// Objects that are to be there, in the order in which they are written.
@@ -110,7 +110,7 @@ pub fn hash(value: &Value) -> String {
 }
 
 /// The state that the objects are to have by now; else, for people, the reason why nobody can say.
-pub fn wanted(assignment: &Assignment, state: &State, place: &str) -> Result<Wanted, String> {
+pub fn wanted(assignment: &Assignment, state: &State, place: &str) -> Result<WantedObjects, String> {
     let spec = &assignment.spec;
     if going(assignment) != Intent::Return {
         let manifests = spec.manifests.as_ref();
@@ -135,7 +135,7 @@ pub fn wanted(assignment: &Assignment, state: &State, place: &str) -> Result<Wan
         }
         // It was to be returned before anything was applied, or is back already.
         None if is_untouched(assignment, state, name) => {
-            Ok(Wanted { hash: name.to_owned(), objects: Vec::new(), gone: Vec::new(), is_return: true })
+            Ok(WantedObjects { hash: name.to_owned(), objects: Vec::new(), gone: Vec::new(), is_return: true })
         }
         None => Err(format!("{LOST}: {place} is lost, or about something else; bring the objects back by hand")),
     }
@@ -150,17 +150,17 @@ fn is_untouched(assignment: &Assignment, state: &State, name: &str) -> bool {
     is_known && !is_applied && !state.is_without_record()
 }
 
-fn with(hash: String, objects: Vec<WantedObject>, state: &State, is_return: bool) -> Wanted {
+fn with(hash: String, objects: Vec<WantedObject>, state: &State, is_return: bool) -> WantedObjects {
     let is_unwanted = |object: &&ObjectRef| !objects.iter().any(|target| target.object.is_same(object));
     // On the way back only what is known to have been missing: the change may not have come to the others.
     let is_new = |object: &&ObjectRef| !is_return || state.has_kept(object);
     let gone = state.inventory.iter().map(|entry| &entry.object).filter(is_unwanted).filter(is_new).cloned().collect();
-    Wanted { hash, objects, gone, is_return }
+    WantedObjects { hash, objects, gone, is_return }
 }
 
 /// The objects of a snapshot, as they are to be on the way back.
 pub(super) fn before(snapshot: &Snapshot) -> Vec<WantedObject> {
-    let target = |kept: &super::state::Kept| {
+    let target = |kept: &super::state::SavedObject| {
         let fields = kept.fields.clone()?;
         let manifest = objects::manifest(&kept.object, &fields);
         Some(WantedObject {
@@ -178,7 +178,7 @@ pub(super) fn before(snapshot: &Snapshot) -> Vec<WantedObject> {
 }
 
 /// The message about what is wrong with the manifests themselves, for people.
-pub fn unfit(wanted: &Wanted, rollout: &str, grounds: &Grounds) -> Option<String> {
+pub fn unfit(wanted: &WantedObjects, rollout: &str, grounds: &Grounds) -> Option<String> {
     let is_labelled = |target: &WantedObject| {
         let label = target.manifest.pointer("/metadata/labels").and_then(|labels| labels.get(ROLLOUT_LABEL));
         label.is_some_and(|label| label.as_str() != Some(rollout))

@@ -6,7 +6,7 @@ use crds::{Fence, Intent, Outcome, RolloutAssignment, RolloutAssignmentStatus};
 use serde_json::json;
 
 use super::super::fixtures::{OURS, as_read, config, config_ref, live, managed, ours};
-use super::super::state::{Kept, Snapshot};
+use super::super::state::{SavedObject, Snapshot};
 use super::*;
 use crate::assignment::fixtures::accepted;
 
@@ -26,8 +26,8 @@ fn state() -> State {
     let a = ours("a", "u1", json!({"x": "old"}));
     let set = FieldSet::of(OURS, &a).unwrap();
     let objects = vec![
-        Kept::of(&config_ref("a"), Some(&a), set.clone(), false),
-        Kept::of(&config_ref("b"), None, FieldSet::default(), false),
+        SavedObject::of(&config_ref("a"), Some(&a), set.clone(), false),
+        SavedObject::of(&config_ref("b"), None, FieldSet::default(), false),
     ];
     let mut state = State { snapshot: Some(Snapshot { id: "before".to_owned(), objects }), ..State::default() };
     for name in ["a", "b", "c"] {

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crds::{AUTHORITIES_KEY, Enrol, HUB_KEY, Issued, TOKEN_KEY};
+use crds::{AUTHORITIES_KEY, Enrol, HUB_KEY, IssuedCertificate, TOKEN_KEY};
 use e2e::assets::{Assets, Program};
 use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{TestFolder, start_cluster, wait_for};
@@ -13,7 +13,7 @@ use e2e::node::{Images, Node, images};
 use e2e::playground::{OwnPrograms, samples};
 use e2e::progress::Progress;
 use e2e::room::{self, Room};
-use mutual_tls::{Credentials, Identity, Trusted, new_key, request};
+use mutual_tls::{Credentials, Identity, TrustedAuthorities, new_key, request};
 use serde_json::Value;
 
 use super::pages::Shell;
@@ -173,7 +173,7 @@ pub struct Newcomer {
 
 impl Newcomer {
     /// Asks for a certificate with this key, in this name.
-    pub async fn ask(&self, key: &str, name: &str) -> Result<Issued, String> {
+    pub async fn ask(&self, key: &str, name: &str) -> Result<IssuedCertificate, String> {
         let client = mutual_tls::stranger(self.authorities.as_bytes(), None).unwrap();
         let body = Enrol { token: self.token.clone(), request: request(key, name).unwrap() };
         answer(client.post(format!("{}/v1/enrol", self.hub)).json(&body)).await
@@ -187,13 +187,13 @@ impl Newcomer {
 }
 
 /// Key and certificate of a member.
-pub fn credentials(key: &str, issued: &Issued) -> Credentials {
-    let trusted = Trusted { replicas: issued.authorities.as_bytes(), members: &[] };
+pub fn credentials(key: &str, issued: &IssuedCertificate) -> Credentials {
+    let trusted = TrustedAuthorities { replicas: issued.authorities.as_bytes(), members: &[] };
     Credentials::with_trusted(trusted, issued.certificate.as_bytes(), key.as_bytes()).unwrap()
 }
 
 /// Sends a request; an error is what the hub says, or why it was not reached.
-pub async fn answer(request: reqwest::RequestBuilder) -> Result<Issued, String> {
+pub async fn answer(request: reqwest::RequestBuilder) -> Result<IssuedCertificate, String> {
     let answer = request.send().await.map_err(|error| format!("{error:?}"))?;
     let status = answer.status();
     let text = answer.text().await.map_err(|error| error.to_string())?;

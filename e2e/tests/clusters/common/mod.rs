@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus};
 use e2e::control_plane::{ControlPlane, Role};
-use e2e::harness::{self, CHECKOUT, TestFolder, Watched, wait_for};
+use e2e::harness::{self, CHECKOUT, TestFolder, WatchedWorkload, wait_for};
 use e2e::image_watch::ImageWatch;
 use e2e::playground::{Options, Playground};
 use e2e::progress::Progress;
@@ -189,7 +189,7 @@ pub async fn until_described(playground: &Playground, rollout: &str, words: &[&s
 }
 
 /// Waits until the workload is healthy on this member, or on every one.
-pub async fn until_rolled_out(playground: &Playground, member: Option<&str>, watched: Watched<'_>) {
+pub async fn until_rolled_out(playground: &Playground, member: Option<&str>, watched: WatchedWorkload<'_>) {
     let clients = playground.member_clients().await.unwrap();
     let what = format!("{} to be healthy", member.unwrap_or("every member"));
     let healthy = wait_for(&what, PATIENCE, || async {

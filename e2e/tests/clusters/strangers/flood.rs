@@ -2,6 +2,7 @@
 //! others must not notice. `FLOOD_SECONDS` says for how long; it is for a machine that does nothing else.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crds::{AgentInfo, Phase, Register};
@@ -35,10 +36,11 @@ pub async fn harms_nobody_else(playground: &Playground) {
     let id = leader.id.clone().unwrap();
     let memory = || resident_mib(playground.pid(&id).unwrap().unwrap());
     let before = memory();
-    let (flood, registered) = start(playground, &id);
+    let (flood, registered) = start(playground, &id).await;
 
     let (started, mut most, mut longest, mut runs) = (Instant::now(), before, Duration::ZERO, 0);
-    while started.elapsed() < Duration::from_secs(seconds) || runs < 2 {
+    let awaits_refusal = || registered[1].load(Relaxed) == 0 && started.elapsed() < PATIENCE;
+    while started.elapsed() < Duration::from_secs(seconds) || runs < 2 || awaits_refusal() {
         for (replica, _) in playground.controllers() {
             let probed_at = Instant::now();
             wait_for(&format!("{replica} to answer its probe"), PATIENCE, || async {
@@ -75,7 +77,7 @@ pub async fn harms_nobody_else(playground: &Playground) {
     })
     .await
     .unwrap();
-    let [taken, refused] = [0, 1].map(|kind| registered[kind].load(std::sync::atomic::Ordering::Relaxed));
+    let [taken, refused] = [0, 1].map(|kind| registered[kind].load(Relaxed));
     eprintln!(
         "{IDLE} idle connections, {SLOW} slow bodies and {} registrations ({refused} refused) in {} s: {runs} rollouts succeeded, \
          the slowest probe of a replica took {} ms; resident memory of the leader {before} MiB before, {most} during, {} after",
@@ -102,7 +104,7 @@ impl Drop for Flood {
     }
 }
 
-fn start(playground: &Playground, controller: &str) -> (Flood, Counts) {
+async fn start(playground: &Playground, controller: &str) -> (Flood, Counts) {
     let hub = playground.agents_url(controller).unwrap().to_owned();
     let of_agents = hub.trim_start_matches("https://").to_owned();
     let url = playground.controllers().into_iter().find(|(id, _)| id == controller).unwrap().1;
@@ -111,6 +113,16 @@ fn start(playground: &Playground, controller: &str) -> (Flood, Counts) {
     let client = |member| authority.client(&authority.issue(MEMBER_ORGANIZATION, member).unwrap()).unwrap();
 
     let flood = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let counts = Counts::default();
+    for _ in 0..REGISTERING {
+        flood.spawn(register(client(EAGER), format!("{hub}/v1/register"), Arc::clone(&counts)));
+    }
+    // Before the crowd, which pushes out handshakes that are slow: on a busy machine these would never get in.
+    wait_for("the first refused registration", PATIENCE, || async {
+        Ok(if counts[1].swap(0, Relaxed) > 0 { Ok(()) } else { Err(format!("{counts:?}")) })
+    })
+    .await
+    .unwrap();
     for number in 0..IDLE {
         let address = if number % 2 == 0 { of_agents.clone() } else { of_people.clone() };
         flood.spawn(sit(address));
@@ -124,10 +136,6 @@ fn start(playground: &Playground, controller: &str) -> (Flood, Counts) {
         for _ in 0..25 {
             flood.spawn(trickle_as_member(client.clone(), format!("{hub}/v1/reports")));
         }
-    }
-    let counts = Counts::default();
-    for _ in 0..REGISTERING {
-        flood.spawn(register(client(EAGER), format!("{hub}/v1/register"), Arc::clone(&counts)));
     }
     (Flood(Some(flood)), counts)
 }
@@ -177,7 +185,7 @@ async fn register(client: Client, url: String, counts: Counts) {
         match client.post(&url).json(&body).send().await {
             Ok(answer) => {
                 let refused = usize::from(answer.status() == StatusCode::TOO_MANY_REQUESTS);
-                counts[refused].fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                counts[refused].fetch_add(1, Relaxed);
             }
             // The connection had to make room.
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,

@@ -8,7 +8,7 @@ use crds::{
 use super::is_of;
 use crate::returns::turn_back;
 use crate::tally::proves_health;
-use crate::{MemberRecord, MemberStage, Millis, RolloutState, Run, Stage, Standing, Touched};
+use crate::{MemberRecord, MemberStage, Millis, RolloutState, Run, Stage, Standing, TouchState};
 
 /// A member as its own assignment describes it.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,16 +55,16 @@ fn record(assignment: &RolloutAssignment, state: &RolloutState, now: Millis) -> 
     let mut record = MemberRecord::new(spec.rollout.run);
     record.previous.clone_from(&spec.previous);
     match spec.intent {
-        Intent::Observe => record.touched = if spec.previous.is_some() { Touched::Yes } else { Touched::No },
+        Intent::Observe => record.touched = if spec.previous.is_some() { TouchState::Yes } else { TouchState::No },
         Intent::Apply => {
             let applied = said_of_images(assignment).is_some_and(|report| report.applied_hash.is_some());
-            record.touched = if applied { Touched::Yes } else { Touched::Perhaps };
+            record.touched = if applied { TouchState::Yes } else { TouchState::Perhaps };
             record.standing.returns_after = (spec.on_deadline == OnDeadline::Return).then_some(spec.deadline_seconds);
         }
-        Intent::Return | Intent::Withdraw => record.touched = Touched::Yes,
+        Intent::Return | Intent::Withdraw => record.touched = TouchState::Yes,
     }
     if spec.previous.is_none() {
-        record.touched = Touched::No;
+        record.touched = TouchState::No;
     }
     if matches!(spec.intent, Intent::Apply | Intent::Return) {
         record.standing.on_drift = spec.on_drift;
@@ -82,7 +82,7 @@ fn record(assignment: &RolloutAssignment, state: &RolloutState, now: Millis) -> 
         // It is told anew, and goes back, if it must, where it was before.
         record.run = state.header.runs_started;
         record.stage = MemberStage::Planned;
-        record.touched = if record.touched == Touched::No { Touched::No } else { Touched::Yes };
+        record.touched = if record.touched == TouchState::No { TouchState::No } else { TouchState::Yes };
     }
     record
 }
@@ -145,7 +145,7 @@ fn keeps(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
 
 fn given_back(mut record: MemberRecord, spec: &RolloutAssignmentSpec, state: &RolloutState, now: Millis) -> TakenUp {
     record.stage = MemberStage::Returning { since: now };
-    record.touched = Touched::Yes;
+    record.touched = TouchState::Yes;
     record.standing = Standing::default();
     if state.run().is_some_and(|run| run.number == record.run && !run.is_rolled_back()) {
         record.failed_in = record.run;

@@ -10,7 +10,7 @@ use crds::{ActionKind, ActionOutcome, Revision};
 
 use super::draft::Draft;
 use crate::words::{MAX_MESSAGE_CHARS, bounded};
-use crate::{ActionFacts, Desired, HandledAction, Hold, Millis, Run};
+use crate::{ActionFacts, DesiredState, HandledAction, Hold, Millis, Run};
 
 pub(super) use approve::{approve_step, ask};
 pub(super) use retry::try_again;
@@ -31,7 +31,7 @@ enum Verdict {
 /// The reason for which an action does not fit, and what to do instead.
 struct Refusal(String);
 
-type Judged = Result<Verdict, Refusal>;
+type ActionVerdict = Result<Verdict, Refusal>;
 
 /// Takes up all but approvals, before anything else is decided.
 pub(super) fn take_up(draft: &mut Draft<'_>) {
@@ -66,7 +66,7 @@ pub(super) fn refuse_approvals(draft: &mut Draft<'_>) {
     });
 }
 
-fn settle_each(draft: &mut Draft<'_>, judge: impl Fn(&mut Draft<'_>, &ActionFacts) -> Judged) {
+fn settle_each(draft: &mut Draft<'_>, judge: impl Fn(&mut Draft<'_>, &ActionFacts) -> ActionVerdict) {
     let room = room(draft);
     let mut settled = 0;
     for action in &draft.inputs.actions {
@@ -177,10 +177,10 @@ fn is_before(action: &ActionFacts, since: Millis) -> bool {
 
 fn check_present(draft: &Draft<'_>) -> Result<(), Refusal> {
     match draft.inputs.desired {
-        Desired::Deleted { .. } => Err(Refusal(
+        DesiredState::Deleted { .. } => Err(Refusal(
             "the rollout is being deleted: its run goes nowhere any more, so nothing is to be done".to_owned(),
         )),
-        Desired::Present { .. } | Desired::Invalid { .. } => Ok(()),
+        DesiredState::Present { .. } | DesiredState::Invalid { .. } => Ok(()),
     }
 }
 

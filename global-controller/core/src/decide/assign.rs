@@ -9,7 +9,7 @@ use super::{advance, assignment, domains::Domains, draft::Draft, gate};
 use crate::adoption::is_of;
 use crate::campaign::Which;
 use crate::tally::{Place, Tally, current_answer, return_comes_first};
-use crate::{MemberRecord, MemberStage, Rollout, Run, Stage, Standing, Touched};
+use crate::{MemberRecord, MemberStage, Rollout, Run, Stage, Standing, TouchState};
 
 /// Tells members of the waves begun what to do.
 ///
@@ -48,7 +48,7 @@ fn observe(draft: &mut Draft<'_>, which: Which, rollout: &Rollout, run: &Run, no
         if !matches!(stage, MemberStage::Planned | MemberStage::Withdrawing) {
             continue;
         }
-        let untouched = draft.state.members.get(name).is_none_or(|record| record.touched == Touched::No);
+        let untouched = draft.state.members.get(name).is_none_or(|record| record.touched == TouchState::No);
         let allowed = (!rollout.paused || (nothing_touched && untouched)) && !draft.inputs.is_cordoned(name);
         // What an unknown one was told before would be overwritten.
         let known = draft.inputs.is_known(name) && !draft.inputs.is_too_old(run, name);

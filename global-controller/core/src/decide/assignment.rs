@@ -8,7 +8,7 @@ use crds::{
 use super::{Command, draft::Draft};
 use crate::campaign::Which;
 use crate::returns::turn_back;
-use crate::{MemberStage, Reachability, Run, Silence, Standing, Touched};
+use crate::{MemberStage, Reachability, Run, Silence, Standing, TouchState};
 
 /// Tells a member to report what it runs. The answer becomes its previous state, unless something was applied before.
 pub(super) fn observe(draft: &mut Draft<'_>, which: Which, run: &Run, name: &str) {
@@ -16,8 +16,8 @@ pub(super) fn observe(draft: &mut Draft<'_>, which: Which, run: &Run, name: &str
     draft.change_record(which, name, |record| {
         record.stage = MemberStage::Observing;
         record.standing = standing;
-        if record.touched == Touched::Perhaps {
-            record.touched = Touched::Yes;
+        if record.touched == TouchState::Perhaps {
+            record.touched = TouchState::Yes;
         }
     });
     let previous = previous_of(draft, name);
@@ -37,8 +37,8 @@ pub(super) fn apply(draft: &mut Draft<'_>, which: Which, run: &Run, name: &str, 
         record.silence = Silence::None;
         record.ready_since = None;
         record.awaits_owner = false;
-        if record.touched == Touched::No {
-            record.touched = Touched::Perhaps;
+        if record.touched == TouchState::No {
+            record.touched = TouchState::Perhaps;
         }
         let images = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys().cloned());
         record.containers.extend(images);

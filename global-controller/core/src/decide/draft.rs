@@ -47,18 +47,18 @@ pub(super) struct Draft<'a> {
 /// The places of members, kept up with their records.
 #[derive(Default)]
 struct Tallies {
-    latest: Kept<Tally>,
-    catch_up: Kept<Tally>,
-    returns: Kept<Returns>,
+    latest: MemberCache<Tally>,
+    catch_up: MemberCache<Tally>,
+    returns: MemberCache<Returns>,
 }
 
 /// Something that was found out about all members, and those whose records changed since.
-struct Kept<T> {
+struct MemberCache<T> {
     found: Option<T>,
     stale: BTreeSet<String>,
 }
 
-impl<T> Default for Kept<T> {
+impl<T> Default for MemberCache<T> {
     fn default() -> Self {
         Self { found: None, stale: BTreeSet::new() }
     }
@@ -254,7 +254,7 @@ impl Tallies {
     }
 }
 
-impl Kept<Tally> {
+impl MemberCache<Tally> {
     fn tally(&mut self, campaign: &Campaign, state: &RolloutState, inputs: &Inputs) -> &Tally {
         let stale = std::mem::take(&mut self.stale);
         let mut found = self.found.take().filter(|tally| tally.is_of(campaign, inputs));
@@ -267,7 +267,7 @@ impl Kept<Tally> {
     }
 }
 
-impl Kept<Returns> {
+impl MemberCache<Returns> {
     fn returns(&mut self, state: &RolloutState, inputs: &Inputs) -> &Returns {
         let stale = std::mem::take(&mut self.stale);
         let mut found = self.found.take().filter(|returns| returns.is_of(state));

@@ -129,7 +129,7 @@ fn follow_membership(draft: &mut Draft<'_>, rollout: &Rollout, wanted: &[String]
     // Its revision is the accepted one, whatever is wanted by now and can't start yet.
     let welcome = (forward && !latest.run.in_last_step()) || latest.run.stage == Stage::Succeeded;
     let joiners = if welcome { Joiners::Welcome } else { Joiners::TooLate };
-    let missing::Meant { members, skipped } = missing::leave_out(draft, rollout, wanted, joiners);
+    let missing::MeantMembers { members, skipped } = missing::leave_out(draft, rollout, wanted, joiners);
     let members = with_late_leavers(draft, &members);
     let (records, Some(latest)) = (draft.state.members.clone(), draft.state.latest.as_mut()) else { return };
     let plan = latest.replanned(&members, joiners);

@@ -10,10 +10,10 @@ use crate::campaign::Which;
 use crate::plan::Joiners;
 use crate::tally::{current_answer, trouble};
 use crate::waves::{current_weight, wave_end};
-use crate::{MemberStage, MemberTrouble, Rollout, Run, Stage, Touched, words};
+use crate::{MemberStage, MemberTrouble, Rollout, Run, Stage, TouchState, words};
 
 /// The members that the rollout means, and what is new about them.
-pub(super) struct Meant {
+pub(super) struct MeantMembers {
     /// The members that are not left out, in their order.
     pub members: Vec<String>,
     /// The members that are left out from now on, and what their agents say.
@@ -22,8 +22,8 @@ pub(super) struct Meant {
 
 /// Leaves out members that were observed to lack the workload, and takes those in again that have it by now, or that
 /// the rollout would rather wait for: like all that join, where `joiners` lets them.
-pub(super) fn leave_out(draft: &mut Draft<'_>, rollout: &Rollout, wanted: &[String], joiners: Joiners) -> Meant {
-    let everybody = || Meant { members: wanted.to_vec(), skipped: Vec::new() };
+pub(super) fn leave_out(draft: &mut Draft<'_>, rollout: &Rollout, wanted: &[String], joiners: Joiners) -> MeantMembers {
+    let everybody = || MeantMembers { members: wanted.to_vec(), skipped: Vec::new() };
     let skips = rollout.payload.as_ref().is_some_and(|payload| payload.content.if_missing() == IfMissing::Skip);
     let known = draft.state.skipped().into_iter().map(str::to_owned).collect::<BTreeSet<String>>();
     let Some(run) = draft.state.run().filter(|_| skips || !known.is_empty()).cloned() else { return everybody() };
@@ -34,7 +34,7 @@ pub(super) fn leave_out(draft: &mut Draft<'_>, rollout: &Rollout, wanted: &[Stri
         }
     }
     let left_out: BTreeSet<&str> = draft.state.skipped().into_iter().collect();
-    Meant { members: wanted.iter().filter(|name| !left_out.contains(name.as_str())).cloned().collect(), skipped }
+    MeantMembers { members: wanted.iter().filter(|name| !left_out.contains(name.as_str())).cloned().collect(), skipped }
 }
 
 /// True if anybody of these is left out who has the workload by now.
@@ -72,7 +72,7 @@ fn skip(draft: &mut Draft<'_>, run: &Run) -> Vec<MemberTrouble> {
     }
     let observed = |name: &&String| draft.state.stage_of(name) == MemberStage::Observing;
     for name in draft.state.begun().iter().filter(observed).cloned().collect::<Vec<_>>() {
-        let untouched = draft.state.members.get(&name).is_some_and(|record| record.touched == Touched::No);
+        let untouched = draft.state.members.get(&name).is_some_and(|record| record.touched == TouchState::No);
         let answer = current_answer(run, &name, MemberStage::Observing, draft.inputs).map(|(_, report)| report);
         let missing = answer.is_some_and(|report| report.outcome == Outcome::WorkloadMissing);
         if missing && untouched && draft.may_change(&name) {

@@ -6,7 +6,7 @@ use super::{EventKind, MAX_MEMBERS_PER_DECISION, draft::Draft};
 use crate::campaign::Which;
 use crate::returns::{proves_return, return_answer};
 use crate::tally::{current_answer, proves_health};
-use crate::{MemberRecord, MemberStage, Millis, Reachability, Run, Silence, Stage, Touched, WayBack, words};
+use crate::{MemberRecord, MemberStage, Millis, Reachability, Run, Silence, Stage, TouchState, WayBack, words};
 
 /// Takes up the answers of the members of a campaign whose waves have begun, and of all that are on their way back,
 /// then notes who is silent.
@@ -138,27 +138,27 @@ fn next_record(
         }
     }
     match (record.stage, report.outcome) {
-        (MemberStage::Observing, Outcome::Observed) if record.touched == Touched::No => {
+        (MemberStage::Observing, Outcome::Observed) if record.touched == TouchState::No => {
             next.previous = report.workload.as_ref().map(Previous::of);
         }
         (MemberStage::Applying { .. }, Outcome::PreviousChanged) => {
             // Nothing was applied: what is there now is observed afresh.
             next.stage = MemberStage::Planned;
-            if record.touched == Touched::Perhaps && report.applied_hash.is_none() {
-                next.touched = Touched::No;
+            if record.touched == TouchState::Perhaps && report.applied_hash.is_none() {
+                next.touched = TouchState::No;
                 next.previous = None;
                 next.containers.clear();
             }
         }
         (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, _) if healthy => {
-            next.touched = Touched::Yes;
+            next.touched = TouchState::Yes;
             count_as_healthy(&mut next, &assignment.spec.revision, ready_millis, now);
         }
         (
             MemberStage::Applying { .. },
             Outcome::Progressing | Outcome::PodDeletionByOwner | Outcome::Healthy | Outcome::Reverted,
-        ) => next.touched = Touched::Yes,
-        (MemberStage::Applying { .. }, _) if report.is_drift() => next.touched = Touched::Yes,
+        ) => next.touched = TouchState::Yes,
+        (MemberStage::Applying { .. }, _) if report.is_drift() => next.touched = TouchState::Yes,
         (MemberStage::Healthy { .. }, outcome) if !healthy && outcome != Outcome::Accepted => {
             next.stage = MemberStage::Unhealthy { since: now };
             next.silence = Silence::None;

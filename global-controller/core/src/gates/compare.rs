@@ -32,7 +32,7 @@ pub(super) enum Group {
 
 /// A member of a group, and from when on its requests count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Compared {
+pub(super) struct GroupMember {
     pub name: String,
     pub group: Group,
     pub since: Millis,
@@ -59,9 +59,9 @@ pub(super) fn groups(
     updated: &BTreeMap<&str, Millis>,
     state: &RolloutState,
     inputs: &Inputs,
-) -> Vec<Compared> {
+) -> Vec<GroupMember> {
     let heard = |name: &&String| inputs.reachability(name) == Reachability::Reachable;
-    let of = |name: &str, group, since: Millis| Compared {
+    let of = |name: &str, group, since: Millis| GroupMember {
         name: name.to_owned(),
         group,
         since: since.max(open.id.began_at),
@@ -83,7 +83,7 @@ struct Pair {
 /// The requests that have been counted of a member so far, since the gate began or it became healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Counted {
+struct RequestCounts {
     group: Group,
     since: Millis,
     /// The requests as Prometheus counts them.
@@ -97,7 +97,7 @@ struct Counted {
 #[serde(rename_all = "camelCase")]
 pub struct Comparison {
     test: DropTest,
-    members: BTreeMap<String, Counted>,
+    members: BTreeMap<String, RequestCounts>,
     /// The requests that have come since the last block.
     open: Pair,
     /// The part of the requests since the last block that goes into the test.
@@ -149,7 +149,7 @@ impl Comparison {
     /// Adds one more look: answers for good and total of each member. Returns what it shows, for people too.
     pub(super) fn look(
         &mut self,
-        (compared, answers): (&[Compared], &[Answer]),
+        (compared, answers): (&[GroupMember], &[Answer]),
         limits: Limits,
         (at, interval): (Millis, Millis),
     ) -> Measurement {
@@ -183,8 +183,8 @@ impl Comparison {
         self.verdict(limits)
     }
 
-    fn add(&mut self, before: Option<Counted>, counted: Counted) {
-        let zero = Counted { seen: Requests::default(), certain: Requests::default(), ..counted };
+    fn add(&mut self, before: Option<RequestCounts>, counted: RequestCounts) {
+        let zero = RequestCounts { seen: Requests::default(), certain: Requests::default(), ..counted };
         let before = before.unwrap_or(zero);
         self.open.of(counted.group).add(counted.seen, before.seen);
         self.open_certain.of(counted.group).add(counted.certain, before.certain);
@@ -287,11 +287,16 @@ impl Comparison {
     }
 }
 
-impl Compared {
+impl GroupMember {
     /// Prometheus extrapolates what two scrapes have counted to the whole window, by up to a scrape interval, which
     /// would make more of the same evidence than there is. Whoever measures at an interval scrapes at least as often:
     /// so much of the window is left out, and the first look counts for nothing.
-    fn counted(&self, before: Option<&Counted>, seen: Requests, (at, interval): (Millis, Millis)) -> Counted {
+    fn counted(
+        &self,
+        before: Option<&RequestCounts>,
+        seen: Requests,
+        (at, interval): (Millis, Millis),
+    ) -> RequestCounts {
         let (window, interval) = (millis(at - self.since), millis(interval));
         let part = if window > interval { (window - interval) / window } else { 0.0 };
         let certain = Requests { total: seen.total * part, failed: seen.failed * part };
@@ -300,9 +305,9 @@ impl Compared {
             total: now.total.max(before.total),
             failed: now.failed.max(before.failed),
         };
-        let Some(before) = before else { return Counted { group: self.group, since: self.since, seen, certain } };
+        let Some(before) = before else { return RequestCounts { group: self.group, since: self.since, seen, certain } };
         let (seen, certain) = (at_least(seen, before.seen), at_least(certain, before.certain));
-        Counted { group: self.group, since: self.since, seen, certain }
+        RequestCounts { group: self.group, since: self.since, seen, certain }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{Measured, Percentage, Round, Verdict};
+use crds::{MetricRound, Percentage, Round, Verdict};
 
 use super::{Answer, Ask, Rule, Sample, SampleKey};
 
@@ -54,17 +54,17 @@ pub fn round_of(taken: &[AnsweredAsk<'_>]) -> Option<Round> {
 }
 
 /// A metric without values, but with what they must be.
-fn limits(rule: &Rule) -> Measured {
+fn limits(rule: &Rule) -> MetricRound {
     let share = |percentage: &Percentage| f64::from(percentage.millionths()) / 1e6;
     match rule {
         Rule::SuccessRate { minimum, .. } => {
-            Measured { is_share: true, at_least: Some(share(minimum)), ..Measured::default() }
+            MetricRound { is_share: true, at_least: Some(share(minimum)), ..MetricRound::default() }
         }
         // The limit moves with the control group.
-        Rule::Drop { .. } => Measured { is_share: true, ..Measured::default() },
+        Rule::Drop { .. } => MetricRound { is_share: true, ..MetricRound::default() },
         Rule::Values { condition, .. } => {
             let (at_least, at_most) = condition.bounds();
-            Measured { at_least, at_most, ..Measured::default() }
+            MetricRound { at_least, at_most, ..MetricRound::default() }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::{CLUSTER, Content, Payload, Revision};
 
-use super::compare::{COMPARABLE, Compared, Limits, groups};
+use super::compare::{COMPARABLE, GroupMember, Limits, groups};
 use super::series::Series;
 use super::template::{Query, Values};
 use super::{
@@ -14,7 +14,7 @@ use crate::{Inputs, Millis, RolloutState, Run};
 
 /// The measurements to take now, and the time at which the next one is due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Asked {
+pub struct DueMeasurements {
     /// Measurements to take now.
     pub asks: Vec<Ask>,
     /// Series of earlier gates that are measured no more: their samples may be removed.
@@ -53,7 +53,7 @@ pub struct Ask {
     pub window_seconds: i64,
     pub(super) metric: Metric,
     /// The members whose requests are compared, where that is what is measured: two queries each.
-    pub(super) compared: Vec<Compared>,
+    pub(super) compared: Vec<GroupMember>,
     pub(super) interval: Millis,
 }
 
@@ -95,7 +95,7 @@ impl Ask {
 
 /// The measurements of a rollout that are due now, and when the next one is. Measuring goes on while it is paused, its
 /// object is invalid, or the hub is silent: stopping never disarms.
-pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> Asked {
+pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
     // What is deleted goes nowhere any more.
     let run = state.run().filter(|_| !state.header.deleting);
     if let Some(trial) = run.and_then(OpenTrial::of) {
@@ -103,12 +103,12 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> Asked {
     }
     let (pause, background) = (run.and_then(OpenGate::of), run.and_then(OpenGate::in_background));
     // In a pause its gate sets the pace, and what it measures counts for both.
-    let Some(open) = pause.or(background) else { return Asked::default() };
+    let Some(open) = pause.or(background) else { return DueMeasurements::default() };
     // As in decisions, time never runs back behind the last one.
     let now = inputs.now.max(state.header.decided_at);
     let all = open.series(state, inputs);
     let obsolete = obsolete((pause, background), &all, inputs);
-    let mut asked = Asked { obsolete, ..Asked::default() };
+    let mut asked = DueMeasurements { obsolete, ..DueMeasurements::default() };
     for series in all {
         let at = due_at(&open, &series);
         let next = if at <= now { after(&open, now) } else { at };
@@ -195,7 +195,7 @@ fn ask(
         Rule::Values { query, .. } => vec![fill(query, member, window)],
         Rule::Drop { good, total, .. } => {
             // Counts that go on from look to look must all begin at the same moment.
-            let both = |one: &Compared| [good, total].map(|query| fill(query, Some(&one.name), seconds(one.since)));
+            let both = |one: &GroupMember| [good, total].map(|query| fill(query, Some(&one.name), seconds(one.since)));
             compared.iter().flat_map(both).collect()
         }
     };

@@ -2,7 +2,7 @@
 //! some of a member where the workload is well. How many there are, and how many succeed, plays no part yet.
 
 use super::due::filled;
-use super::{Ask, Asked, Condition, GateId, Metric, Rule, SUCCESS_RATE, Sample, SampleKey, Template, Whom};
+use super::{Ask, Condition, DueMeasurements, GateId, Metric, Rule, SUCCESS_RATE, Sample, SampleKey, Template, Whom};
 use crate::campaign::Trial;
 use crate::{Inputs, Millis, Run};
 
@@ -35,11 +35,15 @@ impl<'a> OpenTrial<'a> {
     }
 
     /// The next attempt, if it is due, and the time of the one after it.
-    pub(super) fn due(&self, inputs: &Inputs) -> Asked {
+    pub(super) fn due(&self, inputs: &Inputs) -> DueMeasurements {
         let at = self.sample(inputs).map_or(self.since, |sample| sample.at + INTERVAL_MILLIS);
         let is_due = at <= inputs.now;
         let next_at = Some(if is_due { inputs.now + INTERVAL_MILLIS } else { at });
-        Asked { asks: is_due.then(|| self.ask(inputs)).into_iter().collect(), next_at, ..Asked::default() }
+        DueMeasurements {
+            asks: is_due.then(|| self.ask(inputs)).into_iter().collect(),
+            next_at,
+            ..DueMeasurements::default()
+        }
     }
 
     fn key(&self) -> SampleKey {

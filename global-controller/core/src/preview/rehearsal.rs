@@ -7,9 +7,9 @@ use crds::Verdict;
 
 use crate::gates::{Judgement, MAX_COMPARED};
 use crate::{
-    Ask, Asked, Campaign, Claims, Clock, Desired, Gate, HeardAlerts, HubFacts, Inputs, Map, Measurement, MemberFacts,
-    MemberRecord, MemberStage, Millis, Reachability, RolloutState, Run, Sample, SampleKey, Samples, Stage, Template,
-    measurements_due,
+    Ask, Campaign, Claims, Clock, DesiredState, DueMeasurements, Gate, HeardAlerts, HubFacts, Inputs, Map, Measurement,
+    MemberFacts, MemberRecord, MemberStage, Millis, Reachability, RolloutState, Run, Sample, SampleKey, Samples, Stage,
+    Template, measurements_due,
 };
 
 /// Members that are kept of those beyond the pause's: as many as a control group has, at most.
@@ -29,9 +29,9 @@ pub struct Rehearsal {
     has_alerts: bool,
 }
 
-/// How a pause would have ended.
+/// The outcome that a pause would have had.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rehearsed {
+pub struct RehearsalOutcome {
     /// In a word.
     pub verdict: Verdict,
     /// On what, for people.
@@ -67,7 +67,7 @@ impl Rehearsal {
         (rehearsal.pause_seconds() > 0).then_some(rehearsal)
     }
 
-    /// The same with so few measurements, further apart, if there would be more.
+    /// A copy with so few measurements, further apart, if there would be more.
     pub(super) fn in_at_most(mut self, most: u32) -> Self {
         let least = self.pause_seconds().div_ceil(most.max(1));
         if let Some(gate) = &mut self.campaign.run.gate {
@@ -86,23 +86,23 @@ impl Rehearsal {
         self.campaign.run.gate.as_ref().map_or(0, |gate| gate.pace.interval_seconds)
     }
 
-    /// What that was before the measurements were put further apart, if they were.
+    /// The interval before the measurements were put further apart, if they were.
     pub fn stretched_from(&self) -> Option<u32> {
         (self.interval_seconds < self.interval_seconds()).then_some(self.interval_seconds)
     }
 
-    /// Whether a query is about the revision.
+    /// True if a query is about the revision.
     pub fn names_revision(&self) -> bool {
         let metrics = self.campaign.run.gate.iter().flat_map(|gate| &gate.metrics);
         metrics.flat_map(|metric| metric.rule.templates()).any(Template::names_revision)
     }
 
-    /// Whether agents ask in it, each the Prometheus beside it, which the hub can't reach.
+    /// True if agents ask in it, each the Prometheus beside it, which the hub can't reach.
     pub fn is_asked_by_members(&self) -> bool {
         self.campaign.run.gate.as_ref().is_some_and(|gate| !gate.from.is_hub())
     }
 
-    /// Whether the gate looks at alerts, which play no part here.
+    /// True if the gate looks at alerts, which play no part here.
     pub fn left_alerts_out(&self) -> bool {
         self.has_alerts
     }
@@ -112,7 +112,7 @@ impl Rehearsal {
         (self.updated, self.campaign.wave_end)
     }
 
-    /// What is asked first.
+    /// The questions that are asked first.
     pub(super) fn first_asks(&self, now: Millis) -> Vec<Ask> {
         let began_at = now - i64::from(self.interval_seconds().min(self.pause_seconds())) * 1000;
         self.due(&self.state(began_at), &Samples::new(), now).asks
@@ -134,7 +134,7 @@ impl Rehearsal {
         &self,
         began_at: Millis,
         mut measure: impl FnMut(&Ask, &Samples) -> Vec<(SampleKey, Sample)>,
-    ) -> Rehearsed {
+    ) -> RehearsalOutcome {
         let state = self.state(began_at);
         let ends_at = began_at + i64::from(self.pause_seconds()) * 1000;
         let (mut samples, mut now) = (Samples::new(), began_at);
@@ -150,9 +150,11 @@ impl Rehearsal {
                 (Some(judged), Some(next)) if now < ends_at && judged.failure().is_none() => now = next,
                 (Some(judged), _) => {
                     let verdict = judged.verdict.unwrap_or(Verdict::Inconclusive);
-                    return Rehearsed { verdict, found: judged.text };
+                    return RehearsalOutcome { verdict, found: judged.text };
                 }
-                (None, _) => return Rehearsed { verdict: Verdict::NoData, found: "nothing is measured".to_owned() },
+                (None, _) => {
+                    return RehearsalOutcome { verdict: Verdict::NoData, found: "nothing is measured".to_owned() };
+                }
             }
         }
     }
@@ -169,7 +171,7 @@ impl Rehearsal {
         state
     }
 
-    fn due(&self, state: &RolloutState, samples: &Samples, now: Millis) -> Asked {
+    fn due(&self, state: &RolloutState, samples: &Samples, now: Millis) -> DueMeasurements {
         measurements_due(state, &self.inputs_at(samples, now))
     }
 
@@ -182,7 +184,7 @@ impl Rehearsal {
 fn all_well(members: Map<MemberFacts>, inputs: &Inputs) -> Inputs {
     Inputs {
         now: 0,
-        desired: Desired::Deleted { generation: 0 },
+        desired: DesiredState::Deleted { generation: 0 },
         members,
         assignments: Map::new(),
         reports: Map::new(),

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::MapDiff;
 use crate::plan::order;
 use crate::{
-    Claim, Claims, Command, Desired, HeardAlert, HeardAlerts, Inputs, Map, MemberFacts, Millis, RolloutState, Sample,
-    SampleKey, Samples, Target,
+    Claim, Claims, Command, DesiredState, HeardAlert, HeardAlerts, Inputs, Map, MemberFacts, Millis, RolloutState,
+    Sample, SampleKey, Samples, Target,
 };
 
 /// The differences between inputs and those of the decision before, after what that one's commit changed.
@@ -63,17 +63,17 @@ impl Inputs {
         let known = state.planned().iter().chain(state.members.keys()).chain(self.assignments.keys()).chain(told);
         let mut relevant: BTreeSet<&str> = known.map(String::as_str).collect();
         match &self.desired {
-            Desired::Present { rollout } => {
+            DesiredState::Present { rollout } => {
                 let meant = order(rollout, &self.members).members;
                 let found = meant.iter().filter_map(|name| self.members.get_key_value(name));
                 relevant.extend(found.map(|(name, _)| name.as_str()));
             }
-            Desired::Invalid { problems, .. } => {
+            DesiredState::Invalid { problems, .. } => {
                 let named = |name: &str, facts: &MemberFacts| problems.iter().any(|one| one.is_about(name, facts));
                 let found = self.members.iter().filter(|(name, facts)| named(name, facts));
                 relevant.extend(found.map(|(name, _)| name.as_str()));
             }
-            Desired::Deleted { .. } => {}
+            DesiredState::Deleted { .. } => {}
         }
         relevant
     }

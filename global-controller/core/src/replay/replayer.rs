@@ -1,6 +1,6 @@
 //! Takes recorded decisions again, one after the other.
 
-use super::{Recorded, Unrecorded, differences, digest};
+use super::{RecordedInputs, RecordingGap, differences, digest};
 use crate::{Command, Decision, Inputs, RolloutState, decide};
 
 /// Takes the recorded decisions of one rollout again, in their order.
@@ -31,23 +31,23 @@ pub enum Outcome {
         drift: Vec<String>,
     },
     /// The inputs of the decision were not recorded.
-    Unrecorded(Unrecorded),
+    Unrecorded(RecordingGap),
     /// The inputs were recorded as differences from a decision that is not there.
     Baseless,
 }
 
 impl Replayer {
     /// Takes the next decision again. After a gap in the records call [`Self::forget`] first.
-    pub fn next(&mut self, recorded: &Recorded) -> Outcome {
+    pub fn next(&mut self, recorded: &RecordedInputs) -> Outcome {
         let before = self.before.take();
         let (state, inputs, drift) = match (recorded, before) {
-            (Recorded::NotReplayable { why }, _) => return Outcome::Unrecorded(*why),
-            (Recorded::Base { state, inputs }, before) => {
+            (RecordedInputs::NotReplayable { why }, _) => return Outcome::Unrecorded(*why),
+            (RecordedInputs::Base { state, inputs }, before) => {
                 let drift = before.map(|before| drift(state, &before.state)).unwrap_or_default();
                 ((**state).clone(), (**inputs).clone(), drift)
             }
-            (Recorded::Difference { .. }, None) => return Outcome::Baseless,
-            (Recorded::Difference { inputs: diff }, Some(Before { state, mut inputs, commands })) => {
+            (RecordedInputs::Difference { .. }, None) => return Outcome::Baseless,
+            (RecordedInputs::Difference { inputs: diff }, Some(Before { state, mut inputs, commands })) => {
                 inputs.follow(&state.header.name, &commands, diff.fence);
                 inputs.apply(diff);
                 (state, inputs, Vec::new())

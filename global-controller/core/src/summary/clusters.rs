@@ -11,7 +11,7 @@ use crate::plan::{Order, order};
 use crate::returns::Way;
 use crate::tally::Place;
 use crate::waiting::UNANSWERED;
-use crate::{Listed, MemberTrouble, Run, Stage, words};
+use crate::{MemberTrouble, Run, ShortList, Stage, words};
 
 /// Characters that the schema allows the message of one member.
 const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
@@ -84,7 +84,7 @@ impl List {
         }
     }
 
-    fn all_troubled(&mut self, state: &str, members: &Listed<MemberTrouble>) {
+    fn all_troubled(&mut self, state: &str, members: &ShortList<MemberTrouble>) {
         members.first.iter().for_each(|member| self.troubled(state, member));
     }
 
@@ -110,7 +110,7 @@ fn both(view: &View<'_>, place: Place) -> Vec<String> {
 /// Members with whom something is the matter that keeps others, the worst first.
 fn add_troubled(view: &View<'_>, list: &mut List) {
     let picture = &view.picture;
-    let mut add = |state: &str, members: Listed<MemberTrouble>| list.all_troubled(state, &members);
+    let mut add = |state: &str, members: ShortList<MemberTrouble>| list.all_troubled(state, &members);
     add("Failed", picture.returning(Way::Overdue));
     for (state, place) in [
         ("DeadlinePassed", Place::Overdue),

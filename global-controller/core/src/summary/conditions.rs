@@ -5,7 +5,7 @@ use super::{ConditionFact, View};
 use crate::campaign::Which;
 use crate::gates::NO_REQUESTS;
 use crate::tally::Place;
-use crate::{Desired, MemberTrouble, Rollout, Run, Stage, WaitingOn, words};
+use crate::{DesiredState, MemberTrouble, Rollout, Run, Stage, WaitingOn, words};
 
 pub(super) fn of(view: &View<'_>) -> Vec<ConditionFact> {
     vec![accepted(view), ready(view), reconciling(view), stalled(view), degraded(view), complete(view)]
@@ -13,13 +13,13 @@ pub(super) fn of(view: &View<'_>) -> Vec<ConditionFact> {
 
 fn accepted(view: &View<'_>) -> ConditionFact {
     match (&view.inputs().desired, &view.waiting) {
-        (Desired::Invalid { .. }, Some(waiting)) => {
+        (DesiredState::Invalid { .. }, Some(waiting)) => {
             fact("Accepted", Some(false), waiting.reason(), &waiting.message(view.name()))
         }
-        (Desired::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => {
+        (DesiredState::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => {
             fact("Accepted", Some(true), waiting.reason(), &waiting.message(view.name()))
         }
-        (Desired::Present { rollout }, _) => {
+        (DesiredState::Present { rollout }, _) => {
             let unmeasured = (!rollout.can_be_measured()).then(|| NO_REQUESTS.to_owned());
             let parts =
                 ["the specification is valid".to_owned()].into_iter().chain(unmeasured).chain(mutable_tag(rollout));
@@ -29,7 +29,7 @@ fn accepted(view: &View<'_>) -> ConditionFact {
     }
 }
 
-/// The remark about the first image without a digest. Images in whole objects are not known here.
+/// The remark about the first image without a digest. Images inside manifests are not checked.
 fn mutable_tag(rollout: &Rollout) -> Option<String> {
     let images = &rollout.payload.as_ref()?.content.workload()?.images;
     let image = images.values().find(|image| !image.contains('@'))?;
@@ -93,7 +93,7 @@ fn stalled(view: &View<'_>) -> ConditionFact {
     }
 }
 
-/// The condition `Degraded`: that of the run, and of the catch-up with what was accepted before it, if that holds.
+/// The condition `Degraded`: the trouble of the run, and also that of the catch-up while the catch-up is on hold.
 fn degraded(view: &View<'_>) -> ConditionFact {
     let fact = degraded_run(view);
     match &view.catch_up_hold {

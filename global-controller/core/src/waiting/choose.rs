@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::{GateMode, RollbackMode, Verdict};
 
-use super::{Brought, Listed, MemberTrouble, WaitingOn};
+use super::{MemberTrouble, PayloadWords, ShortList, WaitingOn};
 use crate::campaign::Which;
 use crate::claims::Footing;
 use crate::gates::{Judgement, OpenTrial, missing_source, unfound};
@@ -13,8 +13,8 @@ use crate::plan::order;
 use crate::returns::Way;
 use crate::tally::{Place, fails_unless_healthy, trouble};
 use crate::{
-    Clock, Desired, Hold, Inputs, MemberStage, Millis, Payload, Rollout, RolloutState, Run, Stage, WayBack, went_back,
-    words,
+    Clock, DesiredState, Hold, Inputs, MemberStage, Millis, Payload, Rollout, RolloutState, Run, Stage, WayBack,
+    went_back, words,
 };
 
 /// The thing that the rollout waits for; none when it is done.
@@ -31,12 +31,12 @@ pub(crate) fn of(picture: &Picture<'_>) -> Option<WaitingOn> {
         return Some(WaitingOn::HubRewound { told });
     }
     let rollout = match &inputs.desired {
-        Desired::Deleted { .. } => return rollback(picture, None).or_else(|| withdrawal(state)),
-        Desired::Invalid { problems, .. } => {
+        DesiredState::Deleted { .. } => return rollback(picture, None).or_else(|| withdrawal(state)),
+        DesiredState::Invalid { problems, .. } => {
             let problems = problems.iter().map(|problem| problem.naming(&inputs.members)).collect();
             return Some(WaitingOn::Invalid { problems });
         }
-        Desired::Present { rollout } => rollout,
+        DesiredState::Present { rollout } => rollout,
     };
     match state.header.hold {
         Some(Hold::StoreRebuilt { .. }) => return Some(rebuilt(state, inputs)),
@@ -82,7 +82,7 @@ fn rebuilt(state: &RolloutState, inputs: &Inputs) -> WaitingOn {
 }
 
 fn withdrawal(state: &RolloutState) -> Option<WaitingOn> {
-    let members: Listed<String> = state.members.keys().cloned().collect();
+    let members: ShortList<String> = state.members.keys().cloned().collect();
     match (members.is_empty(), state.header.finalizer_released) {
         (true, true) => None,
         (true, false) => Some(WaitingOn::Decision),
@@ -101,7 +101,7 @@ fn rollback(picture: &Picture<'_>, rollout: Option<&Rollout>) -> Option<WaitingO
     Some(WaitingOn::Rollback { members: on_their_way_back(picture), because: run.refusal(), returned, touched })
 }
 
-fn on_their_way_back(picture: &Picture<'_>) -> Listed<MemberTrouble> {
+fn on_their_way_back(picture: &Picture<'_>) -> ShortList<MemberTrouble> {
     picture.returning(Way::Returning).and(picture.returning(Way::Overdue))
 }
 
@@ -171,13 +171,13 @@ fn finishing(picture: &Picture<'_>, run: &Run) -> WaitingOn {
         Place::Returning,
     ];
     let troubles = places.into_iter().map(|place| picture.troubles(Which::Latest, place));
-    let members = troubles.fold(Listed::default(), Listed::and);
+    let members = troubles.fold(ShortList::default(), ShortList::and);
     WaitingOn::Finishing { members, because: run.refusal() }
 }
 
 fn quarantined(picture: &Picture<'_>, payload: &Payload) -> WaitingOn {
     let state = picture.state;
-    let brought = Brought::of(&payload.revision, &payload.content);
+    let brought = PayloadWords::of(&payload.revision, &payload.content);
     let Some(run) = state.run().filter(|run| run.revision == payload.revision) else {
         return WaitingOn::Quarantined { brought, because: String::new() };
     };
@@ -218,7 +218,7 @@ fn before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Wai
 /// The wait of a rollout without members, as all that are meant lack the workload, and are left out.
 fn nobody_has_it(state: &RolloutState, run: &Run, inputs: &Inputs) -> Option<WaitingOn> {
     let said = |name: &str| trouble(name, inputs.answer(name).map(|(_, report)| report));
-    let members: Listed<MemberTrouble> = state.skipped().into_iter().map(said).collect();
+    let members: ShortList<MemberTrouble> = state.skipped().into_iter().map(said).collect();
     (!members.is_empty()).then(|| WaitingOn::NobodyHasIt { members, workload: words::workload(&run.payload) })
 }
 
@@ -269,16 +269,16 @@ fn stopped_on_the_way(picture: &Picture<'_>, which: Which, run: &Run) -> Option<
         .or_else(|| refused(picture.troubles(which, Place::Refused)))
 }
 
-fn some<T>(members: Listed<T>) -> Option<Listed<T>> {
+fn some<T>(members: ShortList<T>) -> Option<ShortList<T>> {
     Some(members).filter(|members| !members.is_empty())
 }
 
-fn overdue(members: Listed<MemberTrouble>, run: &Run) -> Option<WaitingOn> {
+fn overdue(members: ShortList<MemberTrouble>, run: &Run) -> Option<WaitingOn> {
     let deadline_seconds = run.failure_rules.progress_deadline_seconds;
     some(members).map(|members| WaitingOn::DeadlinePassed { members, deadline_seconds })
 }
 
-fn refused(members: Listed<MemberTrouble>) -> Option<WaitingOn> {
+fn refused(members: ShortList<MemberTrouble>) -> Option<WaitingOn> {
     some(members).map(|members| WaitingOn::Refused { members })
 }
 
@@ -349,7 +349,7 @@ fn on_the_way(picture: &Picture<'_>, run: &Run) -> Option<WaitingOn> {
 }
 
 /// The wait for members that are silent; where the hub has their objects, for the hub's own agent.
-fn unreachable(picture: &Picture<'_>, members: Listed<String>, allowed: usize) -> WaitingOn {
+fn unreachable(picture: &Picture<'_>, members: ShortList<String>, allowed: usize) -> WaitingOn {
     match &picture.inputs.hub.member {
         Some(hub) => WaitingOn::MemberUnreachable { members: [hub.name.clone()].into_iter().collect(), allowed: 0 },
         None => WaitingOn::MemberUnreachable { members, allowed },
@@ -415,7 +415,7 @@ fn under_way(picture: &Picture<'_>, run: &Run, catches_up: bool) -> Option<Waiti
 }
 
 /// The wait for members that were told to run the revision, and for how long it lasts at most.
-fn not_healthy_yet(picture: &Picture<'_>, run: &Run, members: Listed<MemberTrouble>) -> WaitingOn {
+fn not_healthy_yet(picture: &Picture<'_>, run: &Run, members: ShortList<MemberTrouble>) -> WaitingOn {
     let Picture { state, inputs, .. } = picture;
     let deadline = |member: &MemberTrouble| {
         let record = state.members.get(&member.name)?;

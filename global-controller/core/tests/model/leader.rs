@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError};
 
 use crds::{Fence, GateMode, Intent, RolloutAssignment, RolloutAssignmentSpec};
 use rollout_core::{
-    Command, Decision, Desired, GateSettings, HeardAlerts, HubFacts, Inputs, MemberFacts, Millis, Reachability,
+    Command, Decision, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, MemberFacts, Millis, Reachability,
     RolloutState, Samples, decide, lint, lint_assignments,
 };
 
@@ -31,7 +31,7 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
     let reports = named().filter_map(|(name, member)| Some((name, member.stored?.status(EPOCH))));
     Inputs {
         now,
-        desired: Desired::Present { rollout: Arc::clone(&fleet.rollouts[state.asked]) },
+        desired: DesiredState::Present { rollout: Arc::clone(&fleet.rollouts[state.asked]) },
         members: heard.map(|(name, heard)| (name, facts(*heard))).collect(),
         assignments: assignments.into_iter().collect(),
         reports: reports.collect(),

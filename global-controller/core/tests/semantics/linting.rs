@@ -2,7 +2,7 @@
 
 use crds::Outcome;
 use rollout_core::{
-    Clock, Decision, Desired, Inputs, MemberStage, RolloutState, Stage, Touched, Weight, lint, lint_assignments,
+    Clock, Decision, DesiredState, Inputs, MemberStage, RolloutState, Stage, TouchState, Weight, lint, lint_assignments,
 };
 
 use crate::world::{Spec, World};
@@ -87,7 +87,7 @@ fn a_damaged_member_is_found() {
         member(|record| record.previous = None).contains(&"m1 was touched with no previous state recorded".to_owned())
     );
     assert_eq!(
-        member(|record| record.touched = Touched::No),
+        member(|record| record.touched = TouchState::No),
         ["m1 was told to apply or to return and counts as untouched"]
     );
     assert_eq!(
@@ -144,7 +144,7 @@ fn a_state_in_deletion_has_no_finding_wherever_its_run_stands() {
         world.deleted = true;
         while !world.decide().is_empty() {
             assert_eq!(
-                lint(&world.state, &Inputs { desired: Desired::Deleted { generation: 1 }, ..world.inputs() }),
+                lint(&world.state, &Inputs { desired: DesiredState::Deleted { generation: 1 }, ..world.inputs() }),
                 [""; 0]
             );
         }

@@ -1,7 +1,7 @@
 //! The preview of a rollout tells what it would do, before it does anything: the same as it then does.
 
 use crds::{PlanAnswer, PlannedStep, Verdict};
-use rollout_core::{Answer, Reachability, Rehearsal, Rehearsed, preview, rehearsals};
+use rollout_core::{Answer, Reachability, Rehearsal, RehearsalOutcome, preview, rehearsals};
 
 use crate::world::measures::{canaries, configured, of_thousand, one, silence};
 use crate::world::{Spec, World};
@@ -132,7 +132,7 @@ fn measured(analysis: &str) -> World {
 }
 
 /// The end that the pause would have had if Prometheus had said this of m2, and that all is well of the others.
-fn taken(world: &World, said: &[Answer]) -> Rehearsed {
+fn taken(world: &World, said: &[Answer]) -> RehearsalOutcome {
     only_gate(world).take(world.now - 1_000_000, |ask, before| {
         let ill = ask.key.member.as_deref() == Some("m2");
         let well = if ask.queries.len() == 2 { of_thousand(1000.0) } else { one(0.1) };

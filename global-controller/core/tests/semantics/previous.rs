@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::{Intent, Outcome, Previous, images_hash};
-use rollout_core::{MemberStage, Touched};
+use rollout_core::{MemberStage, TouchState};
 
 use crate::world::{World, images};
 
@@ -132,7 +132,7 @@ fn semantics_13_superseding_never_overwrites_the_previous_state() {
 #[test]
 fn semantics_13_an_unanswered_apply_that_is_superseded_counts_as_touched() {
     let mut world = applying();
-    assert_eq!(world.state.members["m1"].touched, Touched::Perhaps);
+    assert_eq!(world.state.members["m1"].touched, TouchState::Perhaps);
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(world.assigned(), ["Observe m1: run 2 v3, previous v1"]);
     // It was applied after all, and the answer to the first assignment was lost.

@@ -3,14 +3,14 @@
 
 use crds::{Fence, Outcome as Answer};
 use rollout_core::decide;
-use rollout_core::replay::{InputsDiff, Outcome, Recorded, Replayer, Unrecorded, digest};
+use rollout_core::replay::{InputsDiff, Outcome, RecordedInputs, RecordingGap, Replayer, digest};
 
 use crate::world::{Spec, World};
 
 /// A base, and the difference to the next decision, with the digest of that one.
-fn two(world: &mut World) -> (Recorded, InputsDiff, String) {
+fn two(world: &mut World) -> (RecordedInputs, InputsDiff, String) {
     let inputs = world.inputs().relevant_to(&world.state);
-    let base = Recorded::Base { state: Box::new(world.state.clone()), inputs: Box::new(inputs.clone()) };
+    let base = RecordedInputs::Base { state: Box::new(world.state.clone()), inputs: Box::new(inputs.clone()) };
     let first = world.propose();
     world.commit(first.clone());
     let fence = world.assignments.values().map(|one| one.spec.fence).max().unwrap_or_default();
@@ -22,7 +22,7 @@ fn two(world: &mut World) -> (Recorded, InputsDiff, String) {
     (base, diff, digest(&world.state, &second))
 }
 
-fn replayed(replayer: &mut Replayer, recorded: &Recorded) -> String {
+fn replayed(replayer: &mut Replayer, recorded: &RecordedInputs) -> String {
     match replayer.next(recorded) {
         Outcome::Decided { digest, .. } => digest,
         other => panic!("{other:?}"),
@@ -38,7 +38,7 @@ fn guarantee_7_a_record_is_as_large_as_the_news_and_comes_out_the_same() {
     assert_eq!(diff.reports.set.keys().collect::<Vec<_>>(), ["a"]);
     let mut replayer = Replayer::default();
     replayed(&mut replayer, &base);
-    assert_eq!(replayed(&mut replayer, &Recorded::Difference { inputs: Box::new(diff) }), expected);
+    assert_eq!(replayed(&mut replayer, &RecordedInputs::Difference { inputs: Box::new(diff) }), expected);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_record_that_was_changed_comes_out_different() {
     diff.fence = Fence { epoch: 1, generation: 99 };
     let mut replayer = Replayer::default();
     replayed(&mut replayer, &base);
-    let found = replayed(&mut replayer, &Recorded::Difference { inputs: Box::new(diff) });
+    let found = replayed(&mut replayer, &RecordedInputs::Difference { inputs: Box::new(diff) });
     assert_ne!(found, expected, "a report that answers another assignment counts for nothing");
 }
 
@@ -56,12 +56,12 @@ fn a_record_that_was_changed_comes_out_different() {
 fn what_builds_on_a_record_that_is_not_there_is_not_decided() {
     let mut world = World::of(&["a", "b"], "[{setWeight: 50}]");
     let (base, diff, _) = two(&mut world);
-    let diff = Recorded::Difference { inputs: Box::new(diff) };
+    let diff = RecordedInputs::Difference { inputs: Box::new(diff) };
     let mut replayer = Replayer::default();
     assert!(matches!(replayer.next(&diff), Outcome::Baseless));
     replayed(&mut replayer, &base);
-    let gap = Recorded::NotReplayable { why: Unrecorded::TooLarge };
-    assert!(matches!(replayer.next(&gap), Outcome::Unrecorded(Unrecorded::TooLarge)));
+    let gap = RecordedInputs::NotReplayable { why: RecordingGap::TooLarge };
+    assert!(matches!(replayer.next(&gap), Outcome::Unrecorded(RecordingGap::TooLarge)));
     assert!(matches!(replayer.next(&diff), Outcome::Baseless));
 }
 
@@ -74,7 +74,7 @@ fn a_base_tells_how_its_state_differs_from_what_was_decided_before() {
     let mut state = world.state.clone();
     state.latest.as_mut().unwrap().wave_end = 2;
     let inputs = world.inputs().relevant_to(&state);
-    let edited = Recorded::Base { state: Box::new(state), inputs: Box::new(inputs) };
+    let edited = RecordedInputs::Base { state: Box::new(state), inputs: Box::new(inputs) };
     let Outcome::Decided { drift, .. } = replayer.next(&edited) else { panic!("it has all it needs") };
     assert_eq!(drift, ["latest.waveEnd: 2, replayed 1"]);
 }

@@ -84,7 +84,8 @@ fn semantics_43_one_whose_finalizer_somebody_took_away_in_sight_is_just_deleted(
 fn semantics_43_a_member_that_the_backup_does_not_have_is_forgotten_only_when_the_hub_is_accepted() {
     let (mut world, before) = in_the_second_run();
     world.rewind_to(before);
-    let lost = world.members.remove("m1").unwrap();
+    let lost = world.members["m1"].clone();
+    world.delete_member("m1");
     holds(&mut world);
     assert!(world.state.members.contains_key("m1"));
     world.members.insert("m1".to_owned(), lost);

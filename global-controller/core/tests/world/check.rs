@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::{Intent, RolloutAssignmentSpec};
 use rollout_core::{
-    AlertKind, AlertRule, Campaign, Clock, Command, Decision, Desired, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
+    AlertKind, AlertRule, Campaign, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
     MAX_MEMBERS_PER_DECISION, MemberStage, Millis, RolloutState, Run, SampleKey, Stage, Summary, decide, is_recovering,
     lint, lint_assignments, summarize, waiting_on,
 };
@@ -240,7 +240,7 @@ impl World {
     }
 }
 
-fn check_summary(state: &RolloutState, desired: &Desired, summary: &Summary) {
+fn check_summary(state: &RolloutState, desired: &DesiredState, summary: &Summary) {
     let status = &summary.status;
     let counts = status.counts;
     let by_state = [counts.healthy, counts.in_flux, counts.owed, counts.returning, counts.returned, counts.not_started];
@@ -266,7 +266,7 @@ fn check_summary(state: &RolloutState, desired: &Desired, summary: &Summary) {
     check_conditions(desired, summary);
 }
 
-fn check_conditions(desired: &Desired, summary: &Summary) {
+fn check_conditions(desired: &DesiredState, summary: &Summary) {
     let kinds: Vec<&str> = summary.conditions.iter().map(|condition| condition.kind).collect();
     assert_eq!(kinds, ["Accepted", "Ready", "Reconciling", "Stalled", "Degraded", "Complete"]);
     for condition in &summary.conditions {
@@ -277,7 +277,7 @@ fn check_conditions(desired: &Desired, summary: &Summary) {
     }
     let status = |index: usize| summary.conditions[index].status == Some(true);
     let (accepted, ready, reconciling, stalled) = (status(0), status(1), status(2), status(3));
-    assert_eq!(accepted, !matches!(desired, Desired::Invalid { .. }), "{:?}", summary.conditions);
+    assert_eq!(accepted, !matches!(desired, DesiredState::Invalid { .. }), "{:?}", summary.conditions);
     let one_at_most = u8::from(ready) + u8::from(reconciling) + u8::from(stalled);
     assert!(one_at_most <= 1, "{:?}", summary.conditions);
 }

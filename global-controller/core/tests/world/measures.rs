@@ -106,7 +106,7 @@ impl World {
         Some(Answer::Values(vec![traffic.iter().zip(ends).map(of).sum()]))
     }
 
-    pub fn due(&self) -> rollout_core::Asked {
+    pub fn due(&self) -> rollout_core::DueMeasurements {
         measurements_due(&self.state, &self.inputs())
     }
 

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, Fence, GateMode, RolloutAssignment, RolloutAssignmentStatus};
 use rollout_core::{
-    ActionFacts, Answer, Claims, Command, Decision, Desired, GateSettings, HeardAlerts, Inputs, Map, MemberFacts,
+    ActionFacts, Answer, Claims, Command, Decision, DesiredState, GateSettings, HeardAlerts, Inputs, Map, MemberFacts,
     Millis, Problem, Reachability, Rollout, RolloutState, SampleKey, Samples, Summary, WaitingOn, decide, summarize,
     waiting_on,
 };
@@ -187,12 +187,12 @@ impl World {
         self.validated.as_ref()
     }
 
-    fn desired(&self) -> Desired {
+    fn desired(&self) -> DesiredState {
         let generation = self.spec.generation;
         match &self.validated {
-            _ if self.deleted => Desired::Deleted { generation },
-            Ok(rollout) => Desired::Present { rollout: Arc::clone(rollout) },
-            Err(problems) => Desired::Invalid { problems: problems.clone().into(), generation },
+            _ if self.deleted => DesiredState::Deleted { generation },
+            Ok(rollout) => DesiredState::Present { rollout: Arc::clone(rollout) },
+            Err(problems) => DesiredState::Invalid { problems: problems.clone().into(), generation },
         }
     }
 

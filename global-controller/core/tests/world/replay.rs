@@ -2,7 +2,7 @@
 //! these records, and by one who remembers what the decision before has found out.
 
 use crds::Fence;
-use rollout_core::replay::{Outcome, Recorded, Replayer, differences, digest};
+use rollout_core::replay::{Outcome, RecordedInputs, Replayer, differences, digest};
 use rollout_core::{Decider, Decision, Inputs, News, RolloutState, decide};
 
 use super::World;
@@ -59,24 +59,24 @@ impl World {
         self.remember(recorded, decision, fence);
     }
 
-    fn record(&self) -> Recorded {
+    fn record(&self) -> RecordedInputs {
         let inputs = self.inputs().relevant_to(&self.state);
         match self.replays.before.as_ref().filter(|before| before.since_base < BASE_EVERY) {
-            Some(before) => Recorded::Difference { inputs: Box::new(before.inputs.until(&inputs, before.fence)) },
-            None => Recorded::Base { state: Box::new(self.state.clone()), inputs: Box::new(inputs) },
+            Some(before) => RecordedInputs::Difference { inputs: Box::new(before.inputs.until(&inputs, before.fence)) },
+            None => RecordedInputs::Base { state: Box::new(self.state.clone()), inputs: Box::new(inputs) },
         }
     }
 
-    fn remember(&mut self, recorded: Recorded, decision: &Decision, fence: Fence) {
+    fn remember(&mut self, recorded: RecordedInputs, decision: &Decision, fence: Fence) {
         let before = self.replays.before.take();
         let (mut inputs, since_base) = match recorded {
-            Recorded::Base { inputs, .. } => (*inputs, 0),
-            Recorded::Difference { inputs: diff } => {
+            RecordedInputs::Base { inputs, .. } => (*inputs, 0),
+            RecordedInputs::Difference { inputs: diff } => {
                 let mut before = before.expect("a difference is from something");
                 before.inputs.apply(&diff);
                 (before.inputs, before.since_base + 1)
             }
-            Recorded::NotReplayable { why } => panic!("{why:?}"),
+            RecordedInputs::NotReplayable { why } => panic!("{why:?}"),
         };
         self.replays.left = Some(decision.state.clone());
         inputs.follow(&decision.state.header.name, &decision.commands, fence);
@@ -90,8 +90,8 @@ fn json(decision: &Decision) -> serde_json::Value {
 }
 
 /// The news in a record.
-fn news(recorded: &Recorded) -> News {
-    let Recorded::Difference { inputs: diff } = recorded else { return News::Everything };
+fn news(recorded: &RecordedInputs) -> News {
+    let RecordedInputs::Difference { inputs: diff } = recorded else { return News::Everything };
     let others = diff.members.is_empty() && diff.held.is_empty() && diff.wanted.is_empty() && diff.others.is_none();
     if !others || !diff.samples.is_empty() || !diff.alerts.is_empty() {
         return News::Everything;

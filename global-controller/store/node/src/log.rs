@@ -23,7 +23,7 @@ pub struct Batch {
     /// Entries below this index are no longer needed.
     pub first_kept: Option<u64>,
     /// Set when something waits for this batch. A batch that only moves the commit index needs no flush: a commit
-    /// index that falls back is found again from the others.
+    /// index that falls back is found again from the others, unless it commits a change of the membership.
     pub must_sync: bool,
 }
 

@@ -52,7 +52,9 @@ impl<S: AppliedState> Node<S> {
         self.raw.mut_store().append(&entries);
         if has_batch {
             let hard_state = self.raw.store().hard_state().clone();
-            let (first_kept, must_sync) = (self.first_kept.take(), ready.must_sync());
+            // After a removal nobody may be left who could tell the commit index again.
+            let must_sync = ready.must_sync() || ready.committed_entries().iter().any(crate::changes_membership);
+            let first_kept = self.first_kept.take();
             out.batches.push(Batch { number, snapshot, entries, hard_state, first_kept, must_sync });
         }
 

@@ -469,3 +469,17 @@ fn check(cluster: &Cluster, seed: u64) -> usize {
     let made = cluster.membership_answers.iter();
     made.filter(|answer| matches!(answer.2, MembershipOutcome::Applied(_))).count()
 }
+
+#[test]
+fn the_last_voter_knows_after_a_power_cut_that_it_is_alone() {
+    let mut cluster = Cluster::new(3, 1, NO_SNAPSHOTS);
+    for number in [3, 2] {
+        make(&mut cluster, &remove(number));
+        cluster.crash(number);
+    }
+    cluster.crash(1);
+    let disk = &mut cluster.replicas.get_mut(&1).unwrap().disk;
+    disk.hard_state.commit = disk.synced_commit;
+    cluster.start(1);
+    assert_eq!(cluster.elect(), 1);
+}

@@ -10,8 +10,8 @@ use tokio::time::sleep;
 use super::{Shared, reading};
 use crate::handle::{MAX_PAGE, ReadError, WriteError};
 use crate::journal::{
-    Book, Found, JournalEnd, JournalLimits, JournalPage, Lifetime, PassedLimit, RECORDS, RecordKey, add_to, end_key,
-    note_end, page_of,
+    Book, FoundRecords, JournalEnd, JournalLimits, JournalPage, Lifetime, PassedLimit, RECORDS, RecordKey, add_to,
+    end_key, note_end, page_of,
 };
 
 /// Records of one page of a look: at most some MiB in one answer.
@@ -32,7 +32,7 @@ pub(super) async fn read(
     let end = end.and_then(|end| serde_json::from_slice(&end.value).ok());
     let (prefix, upto) = (book.prefix(), before.map(|(at, name)| book.key(at, name)));
     let read = shared.read(|client| reading::newest(client, keys, &prefix, upto.as_deref(), limit)).await?;
-    let mut found = Found::new();
+    let mut found = FoundRecords::new();
     add_to(&mut found, book.records(read.items, before));
     Ok(JournalPage { more: read.more, ..page_of(found, limit, 0, end) })
 }

@@ -21,7 +21,7 @@ const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 const RESERVE_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Records by time and name, each once: one that was sealed a moment ago is in the table and in a file.
-pub(crate) type Found = BTreeMap<(u64, String), Bytes>;
+pub(crate) type FoundRecords = BTreeMap<(u64, String), Bytes>;
 
 /// The reason why the index can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -194,7 +194,7 @@ impl Files {
         book: Book<'_>,
         before: Option<(u64, &str)>,
         limit: usize,
-        found: &mut Found,
+        found: &mut FoundRecords,
     ) -> Result<(), IndexError> {
         let mut blocks = self.blocks(book, before)?;
         blocks.sort_by_key(|(_, block)| std::cmp::Reverse(block.last));
@@ -232,7 +232,7 @@ impl Files {
 }
 
 /// Adds records to those found.
-pub(crate) fn add_to(found: &mut Found, records: Vec<JournalRecord>) {
+pub(crate) fn add_to(found: &mut FoundRecords, records: Vec<JournalRecord>) {
     found.extend(records.into_iter().map(|JournalRecord { at_millis, name, value }| ((at_millis, name), value)));
 }
 

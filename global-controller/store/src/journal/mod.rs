@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use store_node::KeyValue;
 
 pub(crate) use file::{FileIndex, check, path_of};
-pub(crate) use files::{Files, Found, add_to};
+pub(crate) use files::{Files, FoundRecords, add_to};
 pub(crate) use keeper::{Keeper, lacking, listed, listed_by};
 pub(crate) use page::{end_key, note_end, page_of, read};
 

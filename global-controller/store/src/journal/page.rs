@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use store_node::{KeyValue, Op, Versioned};
 
-use super::files::{Found, IndexError, add_to};
+use super::files::{FoundRecords, IndexError, add_to};
 use super::{Book, ENDS, JournalEnd, JournalPage, JournalRecord, Lifetime, listed};
 use crate::handle::{MAX_PAGE, Shared};
 
@@ -50,10 +50,10 @@ pub(crate) fn read(
     Ok(page_of(found, limit, missing_files, end))
 }
 
-fn in_table(shared: &Shared, book: Book<'_>, before: Option<(u64, &str)>) -> Found {
+fn in_table(shared: &Shared, book: Book<'_>, before: Option<(u64, &str)>) -> FoundRecords {
     // Page by page, so that nobody waits long for the table.
     let items = all_pages(&book.prefix(), |prefix, after| shared.table.read().page(prefix, after, MAX_PAGE));
-    let mut found = Found::new();
+    let mut found = FoundRecords::new();
     add_to(&mut found, book.records(items, before));
     found
 }
@@ -71,7 +71,7 @@ pub(super) fn all_pages(prefix: &str, page: impl Fn(&str, Option<&str>) -> (Vec<
 }
 
 /// The newest of what was found, as a page.
-pub(crate) fn page_of(found: Found, limit: usize, missing_files: usize, end: Option<JournalEnd>) -> JournalPage {
+pub(crate) fn page_of(found: FoundRecords, limit: usize, missing_files: usize, end: Option<JournalEnd>) -> JournalPage {
     let more = found.len() > limit;
     let record = |((at_millis, name), value)| JournalRecord { at_millis, name, value };
     JournalPage { records: found.into_iter().rev().take(limit).map(record).collect(), more, missing_files, end }

@@ -6,6 +6,7 @@
 
 pub(crate) mod forming;
 pub(crate) mod joining;
+pub(crate) mod outdated;
 mod start;
 
 use std::sync::atomic::AtomicBool;
@@ -72,7 +73,10 @@ pub(crate) async fn open(config: Config, tuning: Tuning) -> Result<(Arc<Shared>,
         }
         Stage::Forming => drop(tokio::spawn(forming::run(Arc::clone(&shared), commands))),
         Stage::Joining => drop(tokio::spawn(joining::run(Arc::clone(&shared), commands))),
-        Stage::Member => start_now(&shared, commands, |_| Ok(())).await?,
+        Stage::Member => match outdated::ask(&shared).await {
+            Some(Err(_)) => drop(tokio::spawn(outdated::wait(Arc::clone(&shared), commands))),
+            Some(Ok(())) | None => start_now(&shared, commands, |_| Ok(())).await?,
+        },
     }
     tokio::spawn(crate::strangers::look_for_newer_membership(Arc::clone(&shared)));
     Ok((shared, router))

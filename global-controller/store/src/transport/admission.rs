@@ -44,6 +44,13 @@ pub(crate) fn replica(shared: &Shared, parts: &Parts) -> Result<String, Refusal>
     Ok(name)
 }
 
+/// Checks who asks this replica who it is. Where names are fixed any replica may: the list of them grows while this one
+/// runs, and the name of one that was removed may be its successor's by now.
+pub(crate) fn greeter(shared: &Shared, parts: &Parts) -> Result<(), Refusal> {
+    let is_replica = parts.extensions.get::<Peer>().is_some_and(|peer| peer.role == Role::Replica);
+    if is_replica && shared.config.has_fixed_names() { Ok(()) } else { replica(shared, parts).map(drop) }
+}
+
 fn certified(shared: &Shared, parts: &Parts) -> Result<String, Refusal> {
     let forbidden = |reason: String| Refusal::new(StatusCode::FORBIDDEN, reason);
     let peer = parts.extensions.get::<Peer>();
@@ -54,9 +61,9 @@ fn certified(shared: &Shared, parts: &Parts) -> Result<String, Refusal> {
     }
     let roster = shared.roster.borrow();
     if roster.is_retired(name) {
-        // The name may be that of a successor by now. The one that was removed finds its number among the retired ones.
         if shared.config.has_fixed_names() {
-            return Ok(name.clone());
+            // Perhaps it is a successor that was added after the last entry that is known here.
+            shared.strangers.notify_one();
         }
         return Err(Refusal::new(StatusCode::GONE, format!("'{name}' was removed from this store")));
     }

@@ -99,7 +99,7 @@ pub(crate) async fn bounded(mut answer: reqwest::Response, bound: usize) -> reqw
 /// Answers [`ask`].
 pub(crate) async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Result<Json<Hello>, Refusal> {
     let (parts, _) = request.into_parts();
-    admission::replica(&shared, &parts)?;
+    admission::greeter(&shared, &parts)?;
     if shared.closed.is_cancelled() {
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the store is closed"));
     }

@@ -30,7 +30,7 @@ const MAX_HELD_BYTES: usize = 16 * 1024 * 1024;
 
 /// A file by its name, and the digest of its records.
 #[derive(Debug, Serialize, Deserialize)]
-struct Wanted {
+struct FileRequest {
     name: String,
     digest: String,
 }
@@ -63,7 +63,7 @@ pub(super) async fn send(State(shared): State<Arc<Shared>>, request: Request) ->
     check_loaded(&shared)?;
     let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
     let bytes = to_bytes(body, MAX_QUESTION_BYTES).await.map_err(|error| unfit(error.to_string()))?;
-    let Wanted { name, digest } = serde_json::from_slice(&bytes).map_err(|error| unfit(error.to_string()))?;
+    let FileRequest { name, digest } = serde_json::from_slice(&bytes).map_err(|error| unfit(error.to_string()))?;
     // Only names of files that are held become paths.
     if shared.journal.sound().get(&name) != Some(&digest) {
         return Err(Refusal::new(StatusCode::NOT_FOUND, format!("'{name}' is not held here")));
@@ -102,7 +102,7 @@ pub(crate) async fn held_by(shared: &Shared, member: &Peer) -> Result<BTreeMap<S
 pub(crate) async fn fetch(shared: &Shared, name: &str, digest: &str) -> Result<(PathBuf, FileIndex), String> {
     let own = shared.number();
     let members = shared.roster.borrow().members.clone();
-    let wanted = Wanted { name: name.to_owned(), digest: digest.to_owned() };
+    let wanted = FileRequest { name: name.to_owned(), digest: digest.to_owned() };
     let mut reasons = Vec::new();
     for member in members.iter().filter(|member| member.number != own) {
         let taken = match ask(shared, member, "file", &wanted, FILE_DEADLINE).await {

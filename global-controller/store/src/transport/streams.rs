@@ -95,6 +95,10 @@ async fn greet(shared: &Shared, peer: &ReplicaConfig) -> Result<(), String> {
         }
         hello::describe(&error)
     })?;
+    if let Err(error) = crate::lifecycle::outdated::check(shared, &hello) {
+        // The first replica was away when this one started. The next start finds it out, and waits.
+        crate::fatal::end("this replica's store was replaced", &error);
+    }
     let own = shared.identity().formation;
     if hello.formation.is_none() || hello.formation != own {
         return Err(format!("it belongs to another formation: {:?}, not {own:?}", hello.formation));

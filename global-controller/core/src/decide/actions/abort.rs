@@ -1,6 +1,6 @@
 //! Abort: a person ends a run, and the whole fleet goes back, whatever the rollback's mode and scope.
 
-use super::{Judged, Refusal, Verdict, by, check_present, check_revision, fitting_run, hold_to_end, why};
+use super::{ActionVerdict, Refusal, Verdict, by, check_present, check_revision, fitting_run, hold_to_end, why};
 use crate::campaign::Which;
 use crate::decide::{EventKind, draft::Draft, judge};
 use crate::{ActionFacts, Stage, WaitingOn, waiting_on};
@@ -8,7 +8,7 @@ use crate::{ActionFacts, Stage, WaitingOn, waiting_on};
 /// Characters that are kept of the trouble that the run was in.
 const MAX_TROUBLE_CHARS: usize = 360;
 
-pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> Judged {
+pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     check_present(draft)?;
     let run = fitting_run(draft, action)?.clone();
     check_revision(action, &run.revision, "the run")?;

@@ -1,10 +1,10 @@
 //! `AcceptHub`: a person takes the hub as it is after it was restored from an older backup, for all rollouts at once.
 
-use super::{Judged, Refusal, Verdict, by, check_name, is_before};
+use super::{ActionVerdict, Refusal, Verdict, by, check_name, is_before};
 use crate::ActionFacts;
 use crate::decide::{Command, EventKind, draft::Draft};
 
-pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> Judged {
+pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     check_name(draft, action)?;
     if draft.inputs.hub.rewound.as_ref().is_some_and(|rewound| is_before(action, rewound.since)) {
         return Err(Refusal(

@@ -3,15 +3,15 @@
 use crds::{ActionKind, ActionOutcome};
 
 use super::{
-    Judged, MAX_ACTIONS_PER_DECISION, Refusal, Verdict, by, check_present, check_revision, fitting_run, is_handled,
-    room, settle,
+    ActionVerdict, MAX_ACTIONS_PER_DECISION, Refusal, Verdict, by, check_present, check_revision, fitting_run,
+    is_handled, room, settle,
 };
 use crate::campaign::Which;
 use crate::decide::{EventKind, draft::Draft};
 use crate::{ActionFacts, Stage, WaitingOn};
 
 /// Says whether an approval can still count. It waits, whatever else the step waits for: it is neither lost nor early.
-pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> Judged {
+pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     check_present(draft)?;
     fits(draft, action)?;
     Ok(Verdict::Pending)

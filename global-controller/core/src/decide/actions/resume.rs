@@ -1,12 +1,14 @@
 //! Resume: a person lets a run go on that holds because its records were lost, or because members can't take its change
 //! back.
 
-use super::{Judged, Refusal, Verdict, by, check_present, check_revision, check_rollout, fitting_run, hold_to_end};
+use super::{
+    ActionVerdict, Refusal, Verdict, by, check_present, check_revision, check_rollout, fitting_run, hold_to_end,
+};
 use crate::campaign::Which;
 use crate::decide::{EventKind, draft::Draft};
 use crate::{ActionFacts, WayBack};
 
-pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> Judged {
+pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     check_present(draft)?;
     check_rollout(draft, action)?;
     let number = draft.state.header.runs_started;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use crds::RollbackMode;
 
-use super::{Judged, Refusal, Verdict, by, check_present, check_revision, fitting_run, hold_to_end};
+use super::{ActionVerdict, Refusal, Verdict, by, check_present, check_revision, fitting_run, hold_to_end};
 use crate::campaign::Which;
 use crate::decide::{EventKind, assignment, draft::Draft, gate};
 use crate::tally::Place;
 use crate::{ActionFacts, MemberRecord, Payload, Rollout, Run, Silence, Stage, words};
 
-pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> Judged {
+pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     check_present(draft)?;
     let Some(rollout) = draft.inputs.desired.rollout().cloned() else {
         return Err(Refusal("the specification is invalid: fix it first".to_owned()));
@@ -61,7 +61,7 @@ fn means_catch_up(draft: &Draft<'_>, run: &Run, action: &ActionFacts, payload: &
     given_up && header.accepted_revision.as_ref() == Some(meant) && payload.revision != *meant
 }
 
-fn catch_up(draft: &mut Draft<'_>, action: &ActionFacts) -> Judged {
+fn catch_up(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     let Some(run) = draft.run(Which::CatchUp).cloned() else {
         return Err(Refusal("no member catches up with the accepted revision: nothing is to be retried".to_owned()));
     };

@@ -21,6 +21,8 @@ pub const NO_SNAPSHOTS: SnapshotPolicy = SnapshotPolicy { entries: u64::MAX, byt
 #[derive(Clone)]
 pub struct Disk {
     pub hard_state: HardState,
+    /// The commit index that a power cut would leave.
+    pub synced_commit: u64,
     pub snapshot: Table,
     pub entries: Vec<Entry>,
     pub waiting: VecDeque<Batch>,
@@ -32,13 +34,13 @@ impl Disk {
         let named = voters.iter().map(|number| (*number, info(*number))).collect();
         let snapshot = Table::new(birth, Membership::of_voters(named));
         let hard_state = HardState { term: 1, commit: 1, ..HardState::default() };
-        Self { hard_state, snapshot, entries: Vec::new(), waiting: VecDeque::new() }
+        Self { hard_state, synced_commit: 1, snapshot, entries: Vec::new(), waiting: VecDeque::new() }
     }
 
     /// The disk of a replica that joins.
     fn empty() -> Self {
         let (hard_state, snapshot) = (HardState::default(), Table::default());
-        Self { hard_state, snapshot, entries: Vec::new(), waiting: VecDeque::new() }
+        Self { hard_state, synced_commit: 0, snapshot, entries: Vec::new(), waiting: VecDeque::new() }
     }
 
     fn flush(&mut self, batch: &Batch, installed: Option<&Table>) {
@@ -51,6 +53,9 @@ impl Disk {
             self.entries.extend(batch.entries.iter().cloned());
         }
         self.hard_state = batch.hard_state.clone();
+        if batch.must_sync {
+            self.synced_commit = batch.hard_state.commit;
+        }
     }
 }
 
