@@ -7,8 +7,10 @@ use crds::{ClusterScopeRollout, FINALIZER, MEMBER_LABEL, RolloutAction};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::keys;
 use crate::mirror::follow;
-use crate::test_world::{NotingHub, names, open};
+use crate::records::put;
+use crate::test_world::{NotingHub, names, open, write};
 
 fn rollout(metadata: &Value, status: &Value) -> ClusterScopeRollout {
     let mut object = json!({
@@ -151,6 +153,7 @@ async fn a_rollout_does_not_wait_behind_a_thousand_members() {
     let folder = tempfile::tempdir().unwrap();
     let (world, stop) = world(folder.path(), rollout(&json!({}), &json!({}))).await;
     world.pictures.change_hub(|hub| hub.fill(Vec::new(), &names(1_000)));
+    write(&world, vec![put(keys::EPOCH.to_owned(), &1).unwrap()]).await;
     let mut hub = NotingHub::new(StatusCode::OK);
     hub.hangs_at = Some("/memberclusters/");
     tokio::spawn(run(Arc::clone(&world), hub.client(), stop.clone()));

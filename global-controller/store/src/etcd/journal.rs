@@ -27,11 +27,12 @@ pub(super) async fn read(
     limit: usize,
 ) -> Result<JournalPage, ReadError> {
     let (keys, limit) = (&shared.keys, limit.min(MAX_PAGE));
+    let (prefix, upto) = (book.prefix(), before.map(|(at, name)| book.key(at, name)));
+    let read = shared.read(|client| reading::newest(client, keys, &prefix, upto.as_deref(), limit)).await?;
+    // After the records: the note of a deletion is written before it.
     let end_key = end_key(book.lifetime);
     let end = shared.read(|client| reading::get(client, keys, &end_key)).await?;
     let end = end.and_then(|end| serde_json::from_slice(&end.value).ok());
-    let (prefix, upto) = (book.prefix(), before.map(|(at, name)| book.key(at, name)));
-    let read = shared.read(|client| reading::newest(client, keys, &prefix, upto.as_deref(), limit)).await?;
     let mut found = FoundRecords::new();
     add_to(&mut found, book.records(read.items, before));
     Ok(JournalPage { more: read.more, ..page_of(found, limit, 0, end) })

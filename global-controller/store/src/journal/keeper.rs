@@ -267,28 +267,29 @@ impl Keeper {
                 };
                 bytes = bytes.saturating_sub(listing.bytes);
                 tracing::info!(name, records = listing.records, ?why, "the oldest records of the journal are let go");
+                self.end(lifetime, JournalEnd { until_millis: listing.last_millis, why }, fence).await?;
                 // Those that were not taken out yet would become the next file.
                 self.take_out(self.records(lifetime, listing.revision), fence).await?;
                 let then = vec![Op::Delete { key: format!("{LISTINGS}{name}") }];
-                self.end(lifetime, JournalEnd { until_millis: listing.last_millis, why }, then, fence).await?;
+                self.write(fence, then, Vec::new()).await?;
             }
             // Where little happens, they grow old before there are enough for a file.
             let time = |record: &KeyValue| RecordKey::of(&record.key).map(|place| place.at_millis);
             let mut old = self.records(lifetime, u64::MAX);
             old.retain(|record| time(record).is_some_and(is_old));
             if let Some(until_millis) = old.iter().filter_map(time).max() {
+                self.end(lifetime, JournalEnd { until_millis, why: PassedLimit::Age }, fence).await?;
                 self.take_out(old, fence).await?;
-                self.end(lifetime, JournalEnd { until_millis, why: PassedLimit::Age }, Vec::new(), fence).await?;
             }
         }
         Ok(())
     }
 
-    /// Notes where the records of a lifetime end, together with what removes them.
-    async fn end(&self, lifetime: Lifetime, end: JournalEnd, mut then: Vec<Op>, fence: Fence) -> Result<(), Error> {
+    /// Notes where the records of a lifetime end. It comes before their removal, so that none is ever gone unsaid.
+    async fn end(&self, lifetime: Lifetime, end: JournalEnd, fence: Fence) -> Result<(), Error> {
         let there = self.shared.table.read().get(&end_key(lifetime)).cloned();
-        then.extend(note_end(lifetime, there.as_ref(), end)?);
-        self.write(fence, then, Vec::new()).await.map(drop)
+        let Some(note) = note_end(lifetime, there.as_ref(), end)? else { return Ok(()) };
+        self.write(fence, vec![note], Vec::new()).await.map(drop)
     }
 
     /// True when it was written. Otherwise another replica leads, or something changed: the next turn looks again.

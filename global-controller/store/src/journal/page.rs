@@ -36,8 +36,6 @@ pub(crate) fn read(
     let limit = limit.min(MAX_PAGE);
     // The table first: what the leader takes out of it meanwhile is in a file by then.
     let mut found = in_table(shared, book, before);
-    let end = shared.table.read().get(&end_key(book.lifetime)).cloned();
-    let end = end.and_then(|end| serde_json::from_slice(&end.value).ok());
     let (listed, held) = (listed(&shared.table), shared.journal.held());
     // One more, to know whether there are older ones.
     shared.journal.newest(book, before, limit + 1, &mut found)?;
@@ -47,6 +45,9 @@ pub(crate) fn read(
         held.get(name) == Some(digest) && after.get(name) == Some(digest) && !doubtful.contains(name)
     };
     let missing_files = listed.iter().filter(|(name, one)| !is_read(name, &one.digest)).count();
+    // After the records: the note of a deletion is written before it.
+    let end = shared.table.read().get(&end_key(book.lifetime)).cloned();
+    let end = end.and_then(|end| serde_json::from_slice(&end.value).ok());
     Ok(page_of(found, limit, missing_files, end))
 }
 
