@@ -13,7 +13,7 @@ help: ## This list
 
 # Only the demo itself at first: it builds the rest, and the clusters' programs beside that.
 demo: ## A fleet of real clusters on this machine and a rollout over it, live; ONCE=1 ends after it
-	@echo "Compiling the demo; it then builds what the clusters need and says how far it is. On two cores the first time takes a quarter of an hour."
+	@echo "Compiling the demo; it then builds what the clusters need and says how far it is. On two cores the first time takes nine minutes, or fifteen without micromamba or conda."
 	$(CARGO) build --workspace --bin demo --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 

@@ -163,6 +163,7 @@ monitoring:
   # Labels by which your Prometheus finds them, for example {release: prometheus}.
   labels: {}
 
+# A replica takes about 100 KiB for each member whose agent it serves: raise the limit beyond 5,000 members.
 resources:
   requests:
     cpu: 100m

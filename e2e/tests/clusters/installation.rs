@@ -16,9 +16,11 @@ async fn a_hub_is_installed_clusters_join_by_one_command_and_get_their_first_rol
     let base = repository().join("deploy/hub");
     fleet.hub.kubectl().ok(&["apply", "--server-side", "-k", base.to_str().unwrap()]).await.unwrap();
     fleet.await_controllers().await;
-    for member in &fleet.members {
-        fleet.enroll(member, &[]).await;
-    }
+    fleet.enroll(&fleet.members[0], &[]).await;
+    // As where no machine reaches both clusters.
+    let printed = fleet.plugin.ok(&["enroll", MEMBERS[1], "--label", "env=prod"]).await.unwrap();
+    fleet.members[1].kubectl().ok_with_input(&["apply", "--server-side", "-f", "-"], &printed).await.unwrap();
+    fleet.hub.kubectl().ok(&["wait", "mc", MEMBERS[1], "--for=condition=Reachable", "--timeout=110s"]).await.unwrap();
     fleet.roll_out("first", V2).await;
     // No address is named: the way goes through the hub's API server.
     let runs = fleet.plugin.ok(&["history", "first"]).await.unwrap();

@@ -5,11 +5,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::cast_precision_loss)]
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use federated_store::{Book, Config, JournalLimits, Lifetime, Op, ReplicaConfig, Store, Tuning};
+use federated_store::{Book, Config, JournalLimits, Lifetime, Op, ReplicaConfig, SnapshotPolicy, Store, Tuning};
 use serde_json::{Value, json};
 
 /// Decisions and rounds of measurements of a run.
@@ -64,14 +64,34 @@ async fn main() {
     }
     store.close().await;
     print(&format!("{runs} runs in the journal"), &folder);
+    time_snapshot(folder.path()).await;
+}
+
+/// Prints the time from a write to the snapshot that has it, in a store that takes one after each.
+async fn time_snapshot(folder: &Path) {
+    let store = open_with(folder, SnapshotPolicy { entries: 1, bytes: u64::MAX }).await;
+    // Those that its start brings about are written first.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let (before, started) = (newest_snapshot(folder), Instant::now());
+    store.txn(None, vec![], vec![Op::Put { key: "one".to_owned(), value: "more".into() }]).await.unwrap();
+    while newest_snapshot(folder) == before {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let (took, bytes) = (started.elapsed(), newest_snapshot(folder).metadata().unwrap().len());
+    println!("a snapshot of {:.1} MB is on disk after {took:.0?}", bytes as f64 / 1e6);
+    store.close().await;
+}
+
+fn newest_snapshot(folder: &Path) -> PathBuf {
+    let files = std::fs::read_dir(folder.join("snapshots")).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|end| end != "tmp")).max().unwrap()
 }
 
 /// Prints what a folder costs: its disk, its newest snapshot, and the memory of a process that opens it.
 fn print(what: &str, folder: &tempfile::TempDir) {
     let seen = Command::new(std::env::current_exe().unwrap()).arg(folder.path()).output().unwrap();
     let journal = size(&folder.path().join("journal"));
-    let snapshots = std::fs::read_dir(folder.path().join("snapshots")).unwrap().map(|entry| entry.unwrap());
-    let newest = snapshots.max_by_key(std::fs::DirEntry::file_name).unwrap().metadata().unwrap().len();
+    let newest = newest_snapshot(folder.path()).metadata().unwrap().len();
     println!(
         "{what}: {}; journal {:.0} MB, newest snapshot {:.2} MB",
         String::from_utf8_lossy(&seen.stdout).trim(),
@@ -104,6 +124,10 @@ fn curves_of(run: u64) -> String {
 }
 
 async fn open(folder: &Path) -> Store {
+    open_with(folder, SnapshotPolicy::default()).await
+}
+
+async fn open_with(folder: &Path, snapshots: SnapshotPolicy) -> Store {
     let replica = ReplicaConfig { id: "bench".to_owned(), number: 1, url: "https://127.0.0.1:1".to_owned() };
     let config = Config {
         cluster: "bench".to_owned(),
@@ -115,7 +139,7 @@ async fn open(folder: &Path) -> Store {
         tick: Config::TICK,
         journal: JournalLimits::default(),
     };
-    let tuning = Tuning { journal_pause: Duration::from_millis(50), ..Tuning::default() };
+    let tuning = Tuning { snapshots, journal_pause: Duration::from_millis(50), ..Tuning::default() };
     let (store, _) = Store::open_with(config, tuning).await.unwrap();
     store.leadership().wait_for(|view| view.fence.is_some()).await.unwrap();
     store
