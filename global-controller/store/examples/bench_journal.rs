@@ -38,6 +38,7 @@ async fn main() {
     }
     store.close().await;
     print(&format!("{sample} runs in the table"), &table);
+    time_snapshot(table.path()).await;
 
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path()).await;
@@ -78,7 +79,7 @@ async fn time_snapshot(folder: &Path) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     let (took, bytes) = (started.elapsed(), newest_snapshot(folder).metadata().unwrap().len());
-    println!("a snapshot of {:.1} MB is on disk after {took:.0?}", bytes as f64 / 1e6);
+    println!("a snapshot of {:.2} MB is on disk after {took:.0?}", bytes as f64 / 1e6);
     store.close().await;
 }
 
