@@ -17,8 +17,8 @@ mod surroundings;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::{Node as NodeObject, NodeSpec, Pod, Taint};
@@ -60,6 +60,8 @@ struct Host {
     /// Folder for volumes, which all nodes of the cluster reach.
     volumes: PathBuf,
     logs: PathBuf,
+    /// The time at which a pod was last let go.
+    last_gone: Mutex<Instant>,
 }
 
 impl Node {
@@ -75,6 +77,7 @@ impl Node {
             dir: dir.join(plane.name()).join(name),
             volumes: dir.join(plane.name()).join("volumes"),
             logs: dir.join("logs"),
+            last_gone: Mutex::new(Instant::now()),
         };
         for folder in [&host.dir, &host.logs] {
             fs::create_dir_all(folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -27,6 +27,9 @@ const SCRIPT: &str = include_str!("container.sh");
 pub(super) const ENTER: &str = "enter.sh";
 /// The waiting times before a container is started again: the first, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(20));
+/// The time that taking a pod down lasts, one pod after the other. `kubectl delete` waits for ever for a pod that is
+/// replaced under its name while kubectl sets its watch up.
+const TEARDOWN: Duration = Duration::from_secs(2);
 /// The time that a pod has to end if it says nothing else.
 const GRACE_SECONDS: i64 = 30;
 
@@ -46,6 +49,8 @@ pub(super) struct Running {
     next: Instant,
     /// The time from which on it is killed, once it was asked to end.
     killed_at: Option<Instant>,
+    /// The time at which its process was first seen to be gone, once the pod was deleted.
+    ended_at: Option<Instant>,
     probed: Instant,
     ready: bool,
     /// True if it has ended for good, as that of a Job.
@@ -69,6 +74,7 @@ impl Running {
             pause: PAUSES.0,
             next: Instant::now(),
             killed_at: None,
+            ended_at: None,
             probed: Instant::now(),
             ready: false,
             over: false,
@@ -217,6 +223,17 @@ impl Running {
         Ok(())
     }
 
+    /// True once it is this pod's turn to go; the next one's teardown begins then.
+    fn is_torn_down(&mut self) -> bool {
+        let mut last_gone = self.host.last_gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let began = (*self.ended_at.get_or_insert_with(Instant::now)).max(*last_gone);
+        let is_over = began.elapsed() >= TEARDOWN;
+        if is_over {
+            *last_gone = Instant::now();
+        }
+        is_over
+    }
+
     /// Ends the process, politely first, then lets the pod go.
     async fn end(&mut self, pod: &Pod) -> Result<()> {
         let seconds = pod.metadata.deletion_grace_period_seconds.unwrap_or(GRACE_SECONDS);
@@ -233,6 +250,9 @@ impl Running {
             return Ok(());
         }
         self.process = None;
+        if !self.is_torn_down() {
+            return Ok(());
+        }
         let _ = std::fs::remove_dir_all(&self.root);
         match self.pods.delete(&self.name, &DeleteParams::default().grace_period(0)).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),

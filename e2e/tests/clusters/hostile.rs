@@ -130,8 +130,8 @@ async fn a_poisoned_member_is_healed_by_hand(playground: &Playground) {
     crate::common::until_described(playground, "checkout", &["prod-us-west", "has not reported what is running yet"])
         .await;
 
-    member.ok(&["-n", "rollout-system", "delete", "configmap", "cluster-agent-fences"]).await.unwrap();
-    member.ok(&["delete", "roas", "--all"]).await.unwrap();
+    member.ok(&["-n", "rollout-system", "delete", "configmap", "cluster-agent-fences", "--wait=false"]).await.unwrap();
+    member.ok(&["delete", "roas", "--all", "--wait=false"]).await.unwrap();
     playground.stop_part(&format!("{WEST}/agent")).await.unwrap();
     playground.start_part(&format!("{WEST}/agent")).await.unwrap();
     until_phase(playground, "checkout", Phase::Succeeded).await;

@@ -304,7 +304,7 @@ async fn drift_is_repaired(playground: &Playground) {
         .await
         .unwrap();
     until_field(playground, CANARY, "configmap/web", ".data.color", "green").await;
-    kubectl(playground, WEST).ok(&["delete", "-n", "shop", "deployment/web"]).await.unwrap();
+    kubectl(playground, WEST).ok(&["delete", "-n", "shop", "deployment/web", "--wait=false"]).await.unwrap();
     until_field(playground, WEST, "deployment/web", ".status.readyReplicas", "2").await;
     until(playground, ROLLOUT, "to be healthy again", |status| status.counts.healthy == 3).await;
 }

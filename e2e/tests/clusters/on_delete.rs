@@ -150,9 +150,10 @@ async fn answer(playground: &Playground) -> String {
     member(playground, &["get", "roas", "ledger", "-o", columns]).await
 }
 
-/// Deletes a pod, as the owner of an `OnDelete` workload does.
+/// Deletes a pod, as the owner of an `OnDelete` workload does. kubectl must not wait: it may miss the deletion, and then
+/// waits for the successor of the same name to go.
 async fn delete(playground: &Playground, pod: &str) {
-    member(playground, &["delete", "pod", "-n", "shop", pod]).await;
+    member(playground, &["delete", "pod", "-n", "shop", pod, "--wait=false"]).await;
 }
 
 async fn patch(playground: &Playground, patch: &str) {
