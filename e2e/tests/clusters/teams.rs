@@ -120,6 +120,7 @@ async fn each_verb(playground: &Playground, name: &str, other: &str, own: &str) 
     done(&as_person(&plugin, own, &["abort", name, "--why", "enough"], "").await);
     until_phase(playground, name, Phase::RolledBack).await;
     done(&as_person(&plugin, own, &["retry", name, "--why", "again"], "").await);
+    until_waiting(playground, name, "Approval").await;
     done(&as_person(&hub, own, &["delete", "csro", name, "--timeout", "60s"], "").await);
 }
 
