@@ -6,7 +6,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 ARGS ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-others pictures verify fix images release bases bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-fleet bench-dashboard fuzz deny
+.PHONY: help demo test test-others pictures verify fix images release bases bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-fleet bench-agent bench-dashboard fuzz deny
 
 help: ## This list
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -89,6 +89,11 @@ bench-fleet: ## What measuring 500 members costs a real controller, with fake ag
 	$(CARGO) build --release --workspace --bins --locked
 	$(CARGO) build --release --workspace --locked --example bench_fleet
 	'$(TARGET)/release/examples/bench_fleet' $(ARGS)
+
+bench-agent: ## Memory and processor time of an idle agent beside Open Cluster Management's, 15 minutes
+	$(CARGO) build --release --workspace --bins --locked
+	$(CARGO) build --release --workspace --locked --example bench_agent
+	'$(TARGET)/release/examples/bench_agent'
 
 bench-dashboard: ## What the dashboard of 10,000 members weighs, how soon it is seen, what a viewer costs; ARGS=MEMBERS for another number
 	$(CARGO) build --release --workspace --bins --locked

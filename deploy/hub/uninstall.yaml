@@ -88,6 +88,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: global-controller-uninstall
+        app.kubernetes.io/part-of: rollout
     spec:
       automountServiceAccountToken: true
       containers:

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+pub use golang::go_module;
 pub use program::Program;
 
 use crate::process::{Launch, Process, tail};

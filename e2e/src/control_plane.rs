@@ -13,8 +13,6 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
 use tokio::sync::OnceCell;
 
-pub use commands::REAL_NODE;
-
 use crate::assets::{Assets, Program};
 use crate::cluster_client;
 use crate::harness::wait_for;
@@ -34,7 +32,7 @@ const NODES_DEADLINE: Duration = Duration::from_mins(2);
 pub enum Role {
     /// API objects only: etcd and the API server.
     Hub,
-    /// Has controllers and a scheduler, but no node: a test adds those on which pods really run.
+    /// Has controllers and a scheduler, but no kwok: only our own pods run, on the node of a runner.
     Bare,
     /// Runs workloads on so many nodes.
     Member {
@@ -173,7 +171,8 @@ impl ControlPlane {
         let nodes: Api<Node> = Api::all(self.client().await?);
         for number in 1..=count {
             let name = format!("node-{number}");
-            let labels = [("kubernetes.io/hostname".to_owned(), name.clone())];
+            let labels = [("kubernetes.io/hostname", name.as_str()), ("kubernetes.io/os", "linux")];
+            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
             let node = Node {
                 metadata: ObjectMeta { name: Some(name), labels: Some(labels.into()), ..ObjectMeta::default() },
                 ..Node::default()

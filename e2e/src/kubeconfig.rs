@@ -1,6 +1,6 @@
 //! Kubeconfig files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::ByteString;
@@ -15,6 +15,8 @@ pub enum User {
     Certificate(Pair),
     /// By bearer token.
     Token(String),
+    /// By the bearer token in a file, which may change.
+    TokenFile(PathBuf),
 }
 
 /// Address of an API server, and the authority of its certificate.
@@ -34,6 +36,7 @@ pub fn write(path: &Path, cluster: &str, server: &Server, user: &User) -> Result
             "client-key-data": base64(&pair.key)?,
         }),
         User::Token(token) => json!({ "token": token }),
+        User::TokenFile(file) => json!({ "tokenFile": file }),
     };
     let config = json!({
         "apiVersion": "v1",

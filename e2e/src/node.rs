@@ -1,113 +1,141 @@
-//! A node whose pods really run: it does for them what a kubelet would, without a container engine.
+//! The runner of our own pods: it does for them what a kubelet would, without a container engine. kwok plays all other pods.
 //!
 //! Each container is a process in the unpacked image as its root folder, with the command, variables, files, token, user
-//! and probe that its pod says. Each pod has a loopback address of its own, so nothing leaves this machine and no network
+//! and probes that its pod says. Each pod has a loopback address of its own, so nothing leaves this machine and no network
 //! has to be made. Names of Services and of a `StatefulSet`'s pods are in each pod's `/etc/hosts`.
 //!
-//! Not here: limits of memory, several containers, and what a pod of ours doesn't have. Beside the kubelet's work it plays
-//! two others that a cloud has: whoever makes volumes, and the load balancer.
+//! Not here: limits of memory, several containers, and what a pod of ours doesn't have. On a hub it also plays two others
+//! that a cloud has: whoever makes volumes, and the load balancer.
 
+mod container;
 mod environment;
 mod files;
 pub mod images;
 mod pod;
+mod probes;
+mod slot;
 mod streaming;
 mod surroundings;
+mod translation;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::{Node as NodeObject, NodeSpec, Pod, Taint};
-use kube::api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams};
+use futures::{FutureExt as _, StreamExt as _};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::api::{ListParams, ObjectMeta, PartialObjectMeta, Patch, PatchParams, PostParams};
+use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use crate::control_plane::{ControlPlane, REAL_NODE, Role};
+pub use container::Isolation;
+pub use slot::Slot;
+
+use crate::control_plane::{ControlPlane, Role};
 use crate::kubeconfig::Server;
-use pod::Running;
+use pod::PodLife;
 use streaming::StreamingServer;
 use surroundings::Surroundings;
 
-/// The time between two looks at the pods.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The label of the pods that really run; `stages.yaml` keeps kwok away from them.
+const OURS: &str = "app.kubernetes.io/part-of=rollout";
+/// The node that a hub gets.
+const NODE: &str = "node-1";
+/// The time between two looks at the pods while one of them starts or ends, and otherwise. A change of a pod is seen at once.
+const LOOK_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+/// The length of one watch in seconds, which is below the client's deadline for a read.
+const WATCH_SECONDS: u32 = 25;
 
-/// The images that nodes can run: the archive of each, by its full name.
+/// The images that can be run: the unpacked folder of each, by its full name.
 pub type Images = BTreeMap<String, PathBuf>;
 
-/// A running node. Dropping it kills its pods' processes.
-#[derive(Debug)]
-pub struct Node {
-    task: JoinHandle<()>,
-    _streaming: StreamingServer,
+/// The settings of a runner.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The images that it can run.
+    pub images: Images,
+    /// The means by which pods are kept apart from this machine.
+    pub isolation: Isolation,
+    /// Folder of the logs.
+    pub logs: PathBuf,
+    /// The pods that are parts of a playground.
+    pub slots: Vec<Arc<Slot>>,
 }
 
-/// The settings that all pods of a node share.
-struct Host {
-    /// Name of the node.
+/// The runner of one cluster. Dropping it kills its pods' processes.
+#[derive(Debug)]
+pub struct Runner {
+    task: JoinHandle<()>,
+    _streaming: Option<StreamingServer>,
+}
+
+/// The settings that all pods of a cluster share.
+struct Cluster {
     name: String,
-    /// Name of the cluster.
-    cluster: String,
     client: Client,
     server: Server,
-    images: Images,
-    /// Folder for pods.
+    setup: Setup,
+    /// True if pods need volumes and Services here.
+    is_hub: bool,
+    /// Folder for pods and volumes.
     dir: PathBuf,
-    /// Folder for volumes, which all nodes of the cluster reach.
-    volumes: PathBuf,
-    logs: PathBuf,
     /// The time at which a pod was last let go.
     last_gone: Mutex<Instant>,
 }
 
-impl Node {
-    /// Adds a node to a cluster, and runs its pods until it is dropped. Files lie below `dir`.
-    pub async fn start(plane: &ControlPlane, name: &str, images: Images, dir: &Path) -> Result<Self> {
-        let client = plane.client().await?;
-        let host = Host {
-            name: name.to_owned(),
-            cluster: plane.name().to_owned(),
-            client: client.clone(),
+impl Runner {
+    /// Runs our pods of a cluster until it is dropped. A cluster without nodes gets one.
+    pub async fn start(plane: &ControlPlane, setup: Setup) -> Result<Self> {
+        let cluster = Cluster {
+            name: plane.name().to_owned(),
+            client: plane.client().await?,
             server: plane.server().clone(),
-            images,
-            dir: dir.join(plane.name()).join(name),
-            volumes: dir.join(plane.name()).join("volumes"),
-            logs: dir.join("logs"),
+            setup,
+            is_hub: plane.role() == Role::Bare,
+            dir: folder(plane),
             last_gone: Mutex::new(Instant::now()),
         };
-        for folder in [&host.dir, &host.logs] {
-            fs::create_dir_all(folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;
+        // Tokens and keys lie below it.
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&cluster.dir);
+        made.with_context(|| format!("failed to create \"{}\"", cluster.dir.display()))?;
+        let mut streaming = None;
+        if cluster.is_hub {
+            let server = streaming.insert(StreamingServer::start(plane, &cluster).await?);
+            register(&cluster.client, server.port.number()).await?;
         }
-        let streaming = StreamingServer::start(plane, &host.dir, &host.logs).await?;
-        register(&client, name, plane.role() != Role::Bare, streaming.port.number()).await?;
-        Ok(Self { task: tokio::spawn(run(Arc::new(host))), _streaming: streaming })
+        Ok(Self { task: tokio::spawn(run(Arc::new(cluster))), _streaming: streaming })
     }
 }
 
-impl Drop for Node {
+impl Drop for Runner {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-/// Makes the node known, as one that is ready. Beside nodes of kwok it is left to pods that tolerate every node, as our
-/// agents do: it has no images of others.
-async fn register(client: &Client, name: &str, has_others: bool, port: u16) -> Result<()> {
-    let nodes: Api<NodeObject> = Api::all(client.clone());
-    let labels = [("kubernetes.io/hostname", name), ("kubernetes.io/os", "linux"), (REAL_NODE, "true")];
+/// The folder of a cluster's pods and volumes.
+fn folder(plane: &ControlPlane) -> PathBuf {
+    plane.kubeconfig().with_file_name("pods")
+}
+
+/// The root folder of the pod that has this folder.
+fn root(pod: &Path) -> PathBuf {
+    pod.join("root")
+}
+
+/// Makes a node known, as one that is ready.
+async fn register(client: &Client, port: u16) -> Result<()> {
+    let nodes: Api<Node> = Api::all(client.clone());
+    let labels = [("kubernetes.io/hostname", NODE), ("kubernetes.io/os", "linux")];
     let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let metadata = ObjectMeta { name: Some(name.to_owned()), labels: Some(labels.into()), ..ObjectMeta::default() };
-    let taint = Taint {
-        key: "node-role.kubernetes.io/control-plane".to_owned(),
-        effect: "NoSchedule".to_owned(),
-        ..Taint::default()
-    };
-    let spec = NodeSpec { taints: has_others.then(|| vec![taint]), ..NodeSpec::default() };
-    nodes.create(&PostParams::default(), &NodeObject { metadata, spec: Some(spec), status: None }).await?;
+    let metadata = ObjectMeta { name: Some(NODE.to_owned()), labels: Some(labels.into()), ..ObjectMeta::default() };
+    nodes.create(&PostParams::default(), &Node { metadata, ..Node::default() }).await?;
     let room = json!({"cpu": "8", "memory": "16Gi", "pods": "50"});
     let status = json!({"status": {
         "capacity": room, "allocatable": room,
@@ -116,39 +144,65 @@ async fn register(client: &Client, name: &str, has_others: bool, port: u16) -> R
         // No host name, which the API server would look up.
         "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
     }});
-    nodes.patch_status(name, &PatchParams::default(), &Patch::Merge(status)).await?;
+    nodes.patch_status(NODE, &PatchParams::default(), &Patch::Merge(status)).await?;
     Ok(())
 }
 
-async fn run(host: Arc<Host>) {
-    let mut running: BTreeMap<String, Running> = BTreeMap::new();
+async fn run(cluster: Arc<Cluster>) {
+    let mut lives = BTreeMap::new();
     let mut said = String::new();
+    let pods: Api<PartialObjectMeta<Pod>> = Api::all(cluster.client.clone());
+    let ours = watcher::Config::default().labels(OURS).timeout(WATCH_SECONDS);
+    let mut changes = watcher(pods, ours).default_backoff().boxed();
     loop {
-        if let Err(error) = look(&host, &mut running).await {
+        let is_calm = look(&cluster, &mut lives).await.unwrap_or_else(|error| {
             // An API server that is away for a while takes no pod down.
             let text = format!("{error:#}");
             if text != said {
-                eprintln!("node {}: {text}", host.name);
+                cluster.note(&text);
                 said = text;
             }
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+            false
+        });
+        let _ = tokio::time::timeout(if is_calm { LOOK_EVERY.1 } else { LOOK_EVERY.0 }, changes.next()).await;
+        while let Some(Some(_)) = changes.next().now_or_never() {}
     }
 }
 
-async fn look(host: &Arc<Host>, running: &mut BTreeMap<String, Running>) -> Result<()> {
-    let all: Api<Pod> = Api::all(host.client.clone());
-    let surroundings = Surroundings::look(host, all.list(&ListParams::default()).await?.items).await?;
-    let ours = || {
-        surroundings
-            .pods
-            .iter()
-            .filter(|pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) == Some(&host.name))
-    };
-    running.retain(|uid, _| ours().any(|pod| pod.uid().as_ref() == Some(uid)));
-    for pod in ours() {
-        let one = running.entry(pod.uid().unwrap_or_default()).or_insert_with(|| Running::new(Arc::clone(host), pod));
-        one.look(pod, &surroundings).await?;
+/// Does the next thing for each pod. True if none of them is on its way up or down.
+async fn look(cluster: &Arc<Cluster>, lives: &mut BTreeMap<String, PodLife>) -> Result<bool> {
+    let all: Api<Pod> = Api::all(cluster.client.clone());
+    let pods = all.list(&ListParams::default().labels(OURS)).await?.items;
+    lives.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
+    let surroundings = Surroundings::look(cluster, &pods).await?;
+    let mut is_calm = true;
+    for pod in &pods {
+        let uid = pod.uid().unwrap_or_default();
+        if is_scheduled(pod) && !lives.contains_key(&uid) {
+            lives.insert(uid.clone(), PodLife::new(Arc::clone(cluster), pod));
+        }
+        is_calm &= match lives.get_mut(&uid) {
+            Some(life) => life.look(pod, &surroundings).await?,
+            None => false,
+        };
     }
-    Ok(())
+    Ok(is_calm)
+}
+
+fn is_scheduled(pod: &Pod) -> bool {
+    pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
+}
+
+impl Cluster {
+    /// The log of what stands in for the kubelet.
+    fn log(&self) -> PathBuf {
+        self.setup.logs.join(format!("{}-kubelet.log", self.name))
+    }
+
+    fn note(&self, text: &str) {
+        use std::io::Write as _;
+        let log = fs::OpenOptions::new().create(true).append(true).open(self.log());
+        // A log that can't be written stops no pod.
+        let _ = log.and_then(|mut log| writeln!(log, "{} {text}", jiff::Timestamp::now()));
+    }
 }

@@ -1,6 +1,7 @@
 //! A part of a playground: one process that can be stopped and brought back on its old ports and data.
 
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -42,7 +43,8 @@ pub enum Ready {
 #[derive(Debug)]
 pub struct Part {
     name: String,
-    launch: Launch,
+    /// Its command; none while a part that is a pod has no pod.
+    launch: Mutex<Option<Launch>>,
     log: PathBuf,
     ready: Ready,
     process: Mutex<Option<Arc<Process>>>,
@@ -53,10 +55,17 @@ pub struct Part {
 impl Part {
     /// A part that is not started yet. `name` is as in `hub/apiserver`.
     pub fn new(name: &str, launch: Launch, logs: &Path, ready: Ready) -> Arc<Self> {
+        let part = Self::without_command(name, logs, ready);
+        *part.command() = Some(launch.on_loopback_only());
+        part
+    }
+
+    /// A part that gets its command later, from a pod.
+    pub(crate) fn without_command(name: &str, logs: &Path, ready: Ready) -> Arc<Self> {
         let log = logs.join(format!("{}.log", name.replace('/', "-")));
         Arc::new(Self {
             name: name.to_owned(),
-            launch: launch.on_loopback_only(),
+            launch: Mutex::new(None),
             log,
             ready,
             process: Mutex::new(None),
@@ -99,7 +108,7 @@ impl Part {
         let process = self.run()?;
         let ready = self.await_ready(&process).await;
         if ready.is_err() {
-            *self.slot() = None;
+            *self.process() = None;
             process.stop(STOP_GRACE).await;
         }
         ready
@@ -115,7 +124,7 @@ impl Part {
     pub async fn stop(&self) {
         let _turn = self.turn.lock().await;
         // Taken out first, so that its end is not taken for a death.
-        let process = self.slot().take();
+        let process = self.process().take();
         if let Some(process) = process {
             process.stop(STOP_GRACE).await;
         }
@@ -123,18 +132,18 @@ impl Part {
 
     /// Kills it and waits until it is gone; for `Drop`.
     pub fn kill(&self) {
-        let process = self.slot().take();
+        let process = self.process().take();
         if let Some(process) = process {
             process.kill_and_reap();
         }
     }
 
-    /// The way in which it ended by itself since it was started, as text. Says so once.
-    pub fn take_death(&self) -> Option<String> {
-        let mut slot = self.slot();
-        let status = slot.as_ref()?.exit_status()?;
-        *slot = None;
-        Some(status.to_string())
+    /// The way in which it ended by itself since it was started. Says so once.
+    pub fn take_death(&self) -> Option<ExitStatus> {
+        let mut process = self.process();
+        let status = process.as_ref()?.exit_status()?;
+        *process = None;
+        Some(status)
     }
 
     /// The end of its log.
@@ -142,20 +151,40 @@ impl Part {
         tail(&self.log, TAIL_LINES)
     }
 
+    /// Gives it a command, and starts that.
+    pub(crate) fn run_as(&self, launch: Launch) -> Result<()> {
+        *self.command() = Some(launch);
+        self.run().map(drop)
+    }
+
+    /// Takes its command away, and hands its process to the caller, who ends it.
+    pub(crate) fn retire(&self) -> Option<Arc<Process>> {
+        *self.command() = None;
+        self.process().take()
+    }
+
+    fn command(&self) -> std::sync::MutexGuard<'_, Option<Launch>> {
+        self.launch.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn run(&self) -> Result<Arc<Process>> {
+        // Held to the end, so that two callers start one process.
+        let command = self.command();
+        let launch =
+            command.as_ref().with_context(|| format!("{} has no pod: `kubectl get pods -A` says why", self.name))?;
         let process = match self.running() {
             Some(process) => process,
-            None => Arc::new(Process::start(&self.launch, &self.log)?),
+            None => Arc::new(Process::start(launch, &self.log)?),
         };
-        *self.slot() = Some(Arc::clone(&process));
+        *self.process() = Some(Arc::clone(&process));
         Ok(process)
     }
 
     fn running(&self) -> Option<Arc<Process>> {
-        self.slot().as_ref().filter(|process| process.exit_status().is_none()).cloned()
+        self.process().as_ref().filter(|process| process.exit_status().is_none()).cloned()
     }
 
-    fn slot(&self) -> std::sync::MutexGuard<'_, Option<Arc<Process>>> {
+    fn process(&self) -> std::sync::MutexGuard<'_, Option<Arc<Process>>> {
         // An Option is replaced whole: a panic elsewhere can't have left it half done.
         self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -182,7 +211,8 @@ impl Part {
     }
 
     fn log_for_errors(&self) -> String {
-        format!("its command: {}\nthe end of \"{}\":\n{}", self.launch.display(), self.log.display(), self.log_tail())
+        let command = self.command().as_ref().map(Launch::display).unwrap_or_default();
+        format!("its command: {command}\nthe end of \"{}\":\n{}", self.log.display(), self.log_tail())
     }
 }
 

@@ -20,10 +20,12 @@ pub const MEMBER_ORGANIZATION: &str = "rollout.example.com:members";
 /// Organization of hosts, which look after members without an agent.
 pub const HOST_ORGANIZATION: &str = "rollout.example.com:hosts";
 
-/// A certificate authority whose key lives in this process only.
+/// A certificate authority with its key.
 #[derive(Debug)]
 pub struct Authority {
     certificate: String,
+    /// The authority of the servers that its clients trust, PEM.
+    servers: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -46,7 +48,20 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate().context("failed to make the key of an authority")?;
         let certificate = params.self_signed(&key).context("failed to sign an authority")?.pem();
-        Ok(Self { certificate, issuer: Issuer::new(params, key) })
+        Ok(Self { servers: certificate.clone(), certificate, issuer: Issuer::new(params, key) })
+    }
+
+    /// An authority that somebody else has made, whose clients trust the authority `servers`. All three are PEM.
+    pub fn read(certificate: &str, key: &str, servers: String) -> Result<Self> {
+        let key = KeyPair::from_pem(key).context("failed to read an authority's key")?;
+        let issuer = Issuer::from_ca_cert_pem(certificate, key).context("failed to read an authority")?;
+        Ok(Self { certificate: certificate.to_owned(), servers, issuer })
+    }
+
+    /// A new certificate as the texts of a `kubernetes.io/tls` Secret.
+    pub fn files(&self, organization: &str, common_name: &str) -> Result<serde_json::Value> {
+        let Pair { certificate, key } = self.issue(organization, common_name)?;
+        Ok(serde_json::json!({"ca.crt": self.certificate, "tls.crt": certificate, "tls.key": key}))
     }
 
     /// The authority's own certificate, PEM.
@@ -69,21 +84,22 @@ impl Authority {
         self.sign(organization, common_name, &[], |params| params.not_after = date_time_ymd(2001, 1, 1))
     }
 
-    /// A client that shows this certificate, and trusts this authority alone.
+    /// A client that shows this certificate.
     pub fn client(&self, pair: &Pair) -> Result<Client> {
         let identity = Identity::from_pem(format!("{}{}", pair.key, pair.certificate).as_bytes());
         self.build(Client::builder().identity(identity.context("a certificate that no client can use")?))
     }
 
-    /// A client without a certificate, which trusts this authority alone.
+    /// A client without a certificate.
     pub fn stranger(&self) -> Result<Client> {
         self.build(Client::builder())
     }
 
     fn build(&self, builder: ClientBuilder) -> Result<Client> {
-        let authority = Certificate::from_pem(self.certificate.as_bytes());
+        let authority = Certificate::from_pem(self.servers.as_bytes());
         let builder = builder.no_proxy().tls_certs_only([authority.context("an authority that no client can use")?]);
-        builder.build().context("failed to make a client")
+        // A replica is known by its subject, wherever it listens.
+        builder.tls_danger_accept_invalid_hostnames(true).build().context("failed to make a client")
     }
 
     fn sign(

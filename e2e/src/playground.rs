@@ -1,15 +1,15 @@
 //! A whole fleet on this machine: a hub, members, controllers and agents, all real, as one value.
 //!
-//! The `playground` program, the demo and the tests use this same code. Controllers and agents run under the
-//! service accounts and roles of the charts, never as administrators, so a missing right shows here.
+//! The `playground` program, the demo and the tests use this same code. It is an installation: controllers and agents are
+//! the pods of the charts, run from their images, and members join by `enroll`. So a missing right or file shows here.
 
-mod agents;
 pub mod charts;
 mod controllers;
 mod fakes;
 mod folder;
 mod hosts;
-mod members;
+mod install;
+mod manifests;
 mod metrics;
 mod options;
 mod programs;
@@ -26,8 +26,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use crds::{Leader, MemberCluster};
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kube::{Api, Client};
+use futures::stream::{self, StreamExt as _};
+use kube::Client;
 use tokio::task::JoinHandle;
 
 pub use options::Options;
@@ -41,20 +41,19 @@ use crate::assets::{Assets, Program, Search};
 use crate::control_plane::{ControlPlane, Role, Spec};
 use crate::harness::wait_for;
 use crate::kubectl::Kubectl;
+use crate::node::{self, Runner, Slot, images};
 use crate::part::{Part, http_client};
 use crate::pki::Authority;
 use crate::progress::Progress;
 use crate::prometheus::Prometheus;
-use agents::Agent;
-use charts::Charts;
 use controllers::Controller;
 use folder::Folder;
-use hosts::Host;
+use hosts::FolderHost;
+use install::Installation;
+use manifests::Manifests;
 use metrics::Metrics;
 
-/// Clusters that start at the same time: more only wait for each other on a small machine.
-const PARALLEL_CLUSTERS: usize = 4;
-/// Processes of ours that are started or stopped at the same time.
+/// Processes that are stopped at the same time.
 const PARALLEL_PARTS: usize = 16;
 /// Time that the controllers may take to agree on a leader, and the agents to be heard of.
 const JOIN_DEADLINE: Duration = Duration::from_mins(2);
@@ -64,6 +63,8 @@ const JOIN_DEADLINE: Duration = Duration::from_mins(2);
 pub struct Playground {
     fleet: Arc<Fleet>,
     tasks: Vec<JoinHandle<()>>,
+    runners: Vec<Runner>,
+    authority: Authority,
 }
 
 /// The parts of the playground that its background tasks share with the owner.
@@ -73,17 +74,14 @@ struct Fleet {
     progress: Progress,
     programs: programs::Programs,
     kubectl: PathBuf,
-    plugin: PathBuf,
     hub: ControlPlane,
     members: Vec<Member>,
     controllers: Vec<Controller>,
-    hosts: Vec<Host>,
-    /// Makes members of clusters that are registered elsewhere on the hub.
-    inventory: Option<Host>,
+    /// The pods beside the controllers.
+    hosts: Vec<Arc<Slot>>,
+    folder_host: Option<FolderHost>,
     metrics: Option<Metrics>,
     alertmanagers: Vec<Alertmanager>,
-    /// Signs certificates of agents.
-    authority: Authority,
     /// Writers of state.json take turns, so that an older picture never overwrites a newer one.
     writing: tokio::sync::Mutex<()>,
 }
@@ -98,9 +96,8 @@ struct Member {
 
 /// The program that looks after a member.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant)] // There are few.
 enum Care {
-    Agent(Agent),
+    Agent(Arc<Slot>),
     /// The hosts, with a kubeconfig.
     Hosts,
     /// Nobody: the hub doesn't know the cluster yet.
@@ -108,7 +105,7 @@ enum Care {
 }
 
 impl Member {
-    fn agent(&self) -> Option<&Agent> {
+    fn agent(&self) -> Option<&Arc<Slot>> {
         match &self.care {
             Care::Agent(agent) => Some(agent),
             Care::Hosts | Care::Nobody => None,
@@ -123,57 +120,27 @@ impl Playground {
         crate::install_crypto_provider();
         let folder = Folder::take(&options.dir)?;
         let (programs, assets) = obtain_programs(&options, &folder, &progress).await?;
-        let charts = Charts::render(&assets, &options).await?;
-        let authority = Authority::new("playground")?;
-        let hub_plane = ControlPlane::prepare(&assets, &spec(&folder, &options, "hub", "hub", Role::Hub))?;
-        let metrics = options.prometheus.then(|| Metrics::prepare(&assets, &folder)).transpose()?;
-        let prometheus = metrics.as_ref().map(|metrics| &metrics.prometheus);
-        let alertmanagers = prepare_alertmanagers(&options, &folder, &assets)?;
-        let controllers = controllers::prepare(&options, &folder, &programs, &authority, prometheus, &alertmanagers)?;
-        let webhooks: Vec<String> = controllers.iter().map(|one| format!("{}/api/v1/alerts", one.url)).collect();
-        let token = folder.alert_token();
-        let (people, token) = (options.alert_webhooks.as_slice(), Some(token.as_path()));
-        for alertmanager in &alertmanagers {
-            alertmanager.tells(&alertmanager::Receivers { people, controllers: &webhooks, token })?;
-        }
-        let hub = agents::HubSide {
-            authority: &authority,
-            controllers: &controllers,
-            prometheus,
-            collector: options.collector.as_deref(),
+        let images = images::of(&programs).await?;
+        let any_image = images.values().next().context("there is no image")?;
+        let isolation = options.isolation.or_next_best(any_image, &progress).await;
+        let setup = node::Setup { images, isolation, logs: folder.logs(), slots: Vec::new() };
+        let fleet = Arc::new(Fleet::prepare(&options, folder, &assets, programs, progress)?);
+        let issuer = options.issuer.then(|| Authority::new("playground")).transpose()?;
+        let manifests = Manifests { fleet: &fleet, options: &options, assets: &assets, issuer: issuer.as_ref() };
+        let runners = Box::pin(Installation::new(manifests, setup).run()).await?;
+        let authority = match issuer {
+            Some(issuer) => issuer,
+            None => install::members_authority(&fleet.hub).await?,
         };
-        let members = prepare_members(&options, &folder, &assets, &programs, &hub)?;
-        let kubeconfigs = options.kubeconfigs.then(|| folder.kubeconfigs());
-        let hosts = (options.hosts(), kubeconfigs.as_deref());
-        let hosts = hosts::prepare(hosts, &hub_plane, &folder, &programs, &hub)?;
-        let inventory = hosts::prepare_inventory(&options, &folder, &programs)?;
-        let fleet = Arc::new(Fleet {
-            kubectl: assets.path(Program::Kubectl).to_path_buf(),
-            plugin: programs.plugin.clone(),
-            folder,
-            progress,
-            programs,
-            hub: hub_plane,
-            members,
-            controllers,
-            hosts,
-            inventory,
-            metrics,
-            alertmanagers,
-            authority,
-            writing: tokio::sync::Mutex::new(()),
-        });
-        let mut playground = Self { fleet, tasks: Vec::new() };
-        playground.fleet.start(&options, &charts).await?;
+        let mut playground = Self { fleet, tasks: Vec::new(), runners, authority };
         if let Some(metrics) = &playground.fleet.metrics {
             let clients = playground.member_clients().await?;
             playground.tasks.extend(metrics.start_traffic(clients, &playground.fleet.progress).await?);
             metrics.await_scrape().await?;
         }
         playground.fleet.write_state().await?;
-        let Fleet { folder, kubectl, plugin, hub, .. } = &*playground.fleet;
-        let controller = playground.controllers().first().map(|(_, url)| url.clone()).unwrap_or_default();
-        folder.write_kubectl(kubectl, plugin, hub.kubeconfig(), &controller)?;
+        let Fleet { folder, kubectl, programs, hub, .. } = &*playground.fleet;
+        folder.write_kubectl(kubectl, &programs.plugin, hub.kubeconfig())?;
         playground.tasks.push(tokio::spawn(supervise::run(Arc::downgrade(&playground.fleet))));
         playground.tasks.push(socket::serve(&playground.fleet)?);
         Ok(playground)
@@ -184,7 +151,7 @@ impl Playground {
     pub async fn add_fakes(&mut self, count: usize) -> Result<()> {
         let fleet = &self.fleet;
         let around = fakes::Surroundings {
-            authority: &fleet.authority,
+            authority: &self.authority,
             hub: &fleet.hub,
             controllers: &fleet.controllers,
             traffic: fleet.metrics.as_ref().map(|metrics| &metrics.traffic),
@@ -198,7 +165,7 @@ impl Playground {
     /// Ends everything, ours first and the API servers last, and says so.
     pub async fn stop(mut self) {
         self.end_tasks();
-        self.fleet.stop().await;
+        self.fleet.stop(std::mem::take(&mut self.runners)).await;
     }
 
     /// Ends a part, such as `member-2/agent`.
@@ -265,7 +232,7 @@ impl Playground {
 
     /// `kubectl clusterrollout` as the hub's administrator.
     pub fn plugin(&self) -> Kubectl {
-        self.fleet.hub.kubectl().plugin(&self.fleet.plugin)
+        self.fleet.hub.kubectl().plugin(&self.fleet.programs.plugin)
     }
 
     /// Names of the members, in order.
@@ -310,15 +277,27 @@ impl Playground {
         found.map(|one| one.agents_url.as_str()).with_context(|| format!("there is no controller \"{controller}\""))
     }
 
-    /// The address of a controller's listener for operations.
-    pub fn operations_address(&self, controller: &str) -> Result<String> {
-        let found = self.fleet.controllers.iter().find(|one| one.id == controller);
-        found.map(|one| one.operations.clone()).with_context(|| format!("there is no controller \"{controller}\""))
+    /// The slot of a part that is a pod: its address, its pod's name and its files.
+    pub fn slot(&self, name: &str) -> Result<&Slot> {
+        let Fleet { controllers, members, hosts, .. } = &*self.fleet;
+        let agents = members.iter().filter_map(Member::agent);
+        let mut slots = controllers.iter().map(|one| &one.slot).chain(agents).chain(hosts);
+        Ok(slots.find(|slot| slot.part.name() == name).with_context(|| format!("no pod is part \"{name}\""))?)
     }
 
-    /// The authority that signs the certificates of replicas and agents.
+    /// Changes the controllers' configuration in its `ConfigMap`, and waits until each pod has the new file.
+    pub async fn configure(&self, change: impl FnOnce(&mut serde_json::Value)) -> Result<()> {
+        controllers::configure(&self.fleet.hub, &self.fleet.controllers, change).await
+    }
+
+    /// The file that makes a leader die, if faults were asked for; `global-controller/src/fault.rs` says what it holds.
+    pub fn fault_file(&self) -> PathBuf {
+        self.fleet.folder.fault_file()
+    }
+
+    /// The authority that signs the certificates of agents; an issuer signs those of replicas, too.
     pub fn authority(&self) -> &Authority {
-        &self.fleet.authority
+        &self.authority
     }
 
     /// The controllers' program, for its commands.
@@ -358,9 +337,8 @@ impl Playground {
 impl Drop for Playground {
     fn drop(&mut self) {
         self.end_tasks();
-        for part in self.fleet.parts().iter().rev() {
-            part.kill();
-        }
+        self.runners.clear();
+        self.fleet.kill();
     }
 }
 
@@ -390,78 +368,74 @@ fn prepare_alertmanagers(options: &Options, folder: &Folder, assets: &Assets) ->
     (1..=options.alertmanagers).map(prepare).collect()
 }
 
-fn prepare_members(
-    options: &Options,
-    folder: &Folder,
-    assets: &Assets,
-    programs: &programs::Programs,
-    hub: &agents::HubSide<'_>,
-) -> Result<Vec<Member>> {
-    let prepare = |name: &String| {
-        let dir = format!("members/{name}");
-        let plane =
-            ControlPlane::prepare(assets, &spec(folder, options, name, &dir, Role::Member { nodes: options.nodes }))?;
-        let kubeconfig = folder.path().join(dir).join("member.kubeconfig");
-        let webhook = !options.no_webhook.contains(name);
-        let care = match (options.hosted.contains(name), options.apart.contains(name)) {
-            (true, _) => Care::Hosts,
-            (_, true) => Care::Nobody,
-            _ => Care::Agent(agents::prepare(&plane, &kubeconfig, folder, programs, hub, webhook)?),
-        };
-        Ok(Member { plane, kubeconfig, care })
+fn prepare_member(name: &String, options: &Options, folder: &Folder, assets: &Assets) -> Result<Member> {
+    let role = Role::Member { nodes: options.nodes };
+    let plane = ControlPlane::prepare(assets, &spec(folder, options, name, &format!("members/{name}"), role))?;
+    let care = match (options.hosted.contains(name), options.apart.contains(name)) {
+        (true, _) => Care::Hosts,
+        (_, true) => Care::Nobody,
+        _ => Care::Agent(Slot::new(&plane, &format!("{name}/agent"), "cluster-agent-", &folder.logs())),
     };
-    options.members.iter().map(prepare).collect()
+    Ok(Member { kubeconfig: plane.kubeconfig().with_file_name("member.kubeconfig"), plane, care })
+}
+
+impl Drop for Fleet {
+    /// The runners share the pods' parts, and end only when their tasks are polled again.
+    fn drop(&mut self) {
+        self.kill();
+    }
 }
 
 impl Fleet {
-    async fn start(&self, options: &Options, charts: &Charts) -> Result<()> {
-        // Each cluster is started and filled in one go; the hub is first in line.
-        let hub = async {
-            self.hub.start().await?;
-            members::fill_hub(&self.hub, &self.members, charts, &self.controllers).await?;
-            members::write_accounts(&self.hub, &self.hosts, self.inventory.as_ref()).await?;
-            if options.hub_member {
-                members::join_hub(&self.hub, &self.folder.path().join("hub/member.kubeconfig"), charts).await?;
-            }
-            self.progress.line("hub: API server is up, CRDs, roles and members are applied");
-            anyhow::Ok(())
-        };
-        let members = self.members.iter().map(|member| async move {
-            member.plane.start().await?;
-            members::fill_member(&member.plane, &member.kubeconfig, charts).await?;
-            self.progress.line(format!("{}: cluster is up, workloads run", member.plane.name()));
-            anyhow::Ok(())
-        });
-        let members = stream::iter(members).buffer_unordered(PARALLEL_CLUSTERS).try_collect::<Vec<()>>();
-        let metrics = self.start_all(self.observers());
-        futures::future::try_join3(hub, members, metrics).await?;
-        self.start_all(self.controllers.iter().map(|controller| &controller.part)).await?;
-        let leader = self.leader().await?;
-        self.progress.line(format!(
-            "controllers ready: {}, {} leads",
-            self.controllers.len(),
-            leader.id.unwrap_or_default()
-        ));
-        for member in self.members.iter().filter(|member| matches!(member.care, Care::Hosts)) {
-            hosts::hand_over(&self.hub, member.plane.name(), &member.kubeconfig).await?;
+    /// Makes folders and command lines, and takes ports; starts nothing.
+    fn prepare(
+        options: &Options,
+        folder: Folder,
+        assets: &Assets,
+        programs: programs::Programs,
+        progress: Progress,
+    ) -> Result<Self> {
+        let logs = folder.logs();
+        let hub = ControlPlane::prepare(assets, &spec(&folder, options, "hub", "hub", Role::Bare))?;
+        let controllers: Vec<_> =
+            (1..=options.controllers).map(|number| Controller::new(&hub, number, &logs)).collect();
+        let alertmanagers = prepare_alertmanagers(options, &folder, assets)?;
+        let webhooks: Vec<String> = controllers.iter().map(|one| format!("{}/api/v1/alerts", one.url)).collect();
+        let (people, token) = (options.alert_webhooks.as_slice(), folder.alert_token());
+        crate::pki::write_secret(&token, manifests::ALERT_TOKEN)?;
+        for alertmanager in &alertmanagers {
+            alertmanager.tells(&alertmanager::Receivers { people, controllers: &webhooks, token: Some(&token) })?;
         }
-        self.start_all(self.caretakers()).await?;
-        self.await_reachable(options.members.len() - options.apart.len()).await?;
-        self.progress.line(format!("members heard of: {}", self.members.len() - options.apart.len()));
-        Ok(())
+        let members = options.members.iter().map(|name| prepare_member(name, options, &folder, assets));
+        let folder_host = || FolderHost::prepare(&hub, &controllers, &folder, &programs.agent);
+        Ok(Self {
+            kubectl: assets.path(Program::Kubectl).to_path_buf(),
+            members: members.collect::<Result<_>>()?,
+            hosts: hosts::slots(&hub, options, &logs),
+            folder_host: options.kubeconfigs.then(folder_host).transpose()?,
+            metrics: options.prometheus.then(|| Metrics::prepare(assets, &folder)).transpose()?,
+            writing: tokio::sync::Mutex::new(()),
+            folder,
+            progress,
+            programs,
+            hub,
+            controllers,
+            alertmanagers,
+        })
     }
 
-    async fn start_all<'a>(&self, parts: impl Iterator<Item = &'a Arc<Part>>) -> Result<()> {
-        let starts = parts
-            .map(|part| async move { part.start().await.with_context(|| format!("failed to start {}", part.name())) });
-        stream::iter(starts).buffer_unordered(PARALLEL_PARTS).try_collect::<Vec<()>>().await.map(drop)
+    fn kill(&self) {
+        for part in self.parts().iter().rev() {
+            part.kill();
+        }
     }
 
-    async fn stop(&self) {
+    async fn stop(&self, runners: Vec<Runner>) {
         self.progress.line("stopping");
-        let ours = self.controllers.iter().map(|one| &one.part).chain(self.caretakers());
+        let ours = self.controllers.iter().map(|one| &one.slot.part).chain(self.caretakers());
         let ours = ours.chain(self.observers());
         stream::iter(ours.map(|part| part.stop())).buffer_unordered(PARALLEL_PARTS).collect::<Vec<()>>().await;
+        drop(runners);
         let planes = self.members.iter().map(|member| &member.plane).chain([&self.hub]);
         stream::iter(planes.map(ControlPlane::stop)).buffer_unordered(PARALLEL_PARTS).collect::<Vec<()>>().await;
         self.folder.forget_state();
@@ -477,7 +451,7 @@ impl Fleet {
 
     fn parts(&self) -> Vec<&Arc<Part>> {
         let members = self.members.iter().flat_map(|one| one.plane.parts());
-        let controllers = self.controllers.iter().map(|one| &one.part);
+        let controllers = self.controllers.iter().map(|one| &one.slot.part);
         self.hub
             .parts()
             .iter()
@@ -491,7 +465,7 @@ impl Fleet {
     /// Agents and hosts.
     fn caretakers(&self) -> impl Iterator<Item = &Arc<Part>> {
         let agents = self.members.iter().filter_map(Member::agent).map(|agent| &agent.part);
-        agents.chain(self.hosts.iter().map(|host| &host.part)).chain(self.inventory.iter().map(|one| &one.part))
+        agents.chain(self.hosts.iter().map(|host| &host.part)).chain(self.folder_host.iter().map(|one| &one.part))
     }
 
     /// Prometheus and the Alertmanagers, as far as they were asked for.
@@ -550,21 +524,6 @@ impl Fleet {
             Ok(Err(said.join("; ")))
         })
         .await
-    }
-
-    async fn await_reachable(&self, count: usize) -> Result<()> {
-        let members: Api<MemberCluster> = Api::all(self.hub.client().await?);
-        let result = wait_for("every member to be reachable", JOIN_DEADLINE, || async {
-            let list = members.list(&kube::api::ListParams::default()).await?;
-            let silent: Vec<String> =
-                list.items.iter().filter(|one| !is_reachable(one)).map(kube::ResourceExt::name_any).collect();
-            let enough = silent.is_empty() && list.items.len() >= count;
-            Ok(if enough { Ok(()) } else { Err(format!("not reachable: {}", silent.join(", "))) })
-        });
-        result.await.map_err(|error| match self.caretakers().next() {
-            Some(part) => error.context(format!("{} says:\n{}", part.name(), part.log_tail())),
-            None => error,
-        })
     }
 }
 

@@ -199,14 +199,6 @@ impl Process {
         }
     }
 
-    /// Sends a signal to the process and all that it has started.
-    pub fn signal_group(&self, signal: Signal) {
-        let ended = lock(&self.ended);
-        if ended.is_none() {
-            let _ = killpg(self.pid, signal);
-        }
-    }
-
     /// Asks it to end, waits `grace`, then kills it with its process group.
     pub async fn stop(&self, grace: Duration) {
         self.signal(Signal::SIGTERM);
@@ -307,6 +299,14 @@ pub fn processor_seconds(whose: &str) -> Result<f64> {
     let ticks =
         numbers.map(str::parse::<f64>).sum::<Result<f64, _>>().with_context(|| format!("failed to read \"{stat}\""))?;
     Ok(ticks * TICK)
+}
+
+/// The resident memory of a process, in KiB.
+pub fn resident_kibibytes(pid: u32) -> Result<u64> {
+    let file = format!("/proc/{pid}/status");
+    let status = std::fs::read_to_string(&file).with_context(|| format!("failed to read {file}"))?;
+    let number = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse().ok());
+    number.with_context(|| format!("{file} says nothing of memory"))
 }
 
 /// The last lines of a log, for messages; empty when there is none.

@@ -147,11 +147,7 @@ fn kubectl(playground: &Playground, member: &str) -> Kubectl {
 /// All objects of an add-on, out of its module, which Go downloads once.
 async fn manifests(playground: &Playground, add_on: &AddOn, version: &str) -> Vec<Value> {
     let module = format!("{}@{version}", add_on.module);
-    let output = Command::new("go").args(["mod", "download", "-json", &module]).output().await.unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{module}: {said}{}", String::from_utf8_lossy(&output.stderr));
-    let download: Value = serde_json::from_str(&said).unwrap();
-    let file = Path::new(download["Dir"].as_str().unwrap()).join(add_on.file);
+    let file = e2e::assets::go_module(&module).await.unwrap().join(add_on.file);
     // As kubectl reads it, with octal numbers for one.
     let file = file.display().to_string();
     let read = ["patch", "--local", "--type=merge", "--patch={}", "--output=json", "--filename", &file];

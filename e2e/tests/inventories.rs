@@ -154,12 +154,7 @@ fn definition((group, version): (&str, &str), (kind, plural): (&str, &str), scop
 
 /// A file of a Go module, which Go downloads once.
 async fn module(module: &str, file: &str) -> PathBuf {
-    let download = ["mod", "download", "-json", module];
-    let output = Command::new("go").args(download).env("GOTOOLCHAIN", "auto").output().await.unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{module}: {said}{}", String::from_utf8_lossy(&output.stderr));
-    let download: Value = serde_json::from_str(&said).unwrap();
-    Path::new(download["Dir"].as_str().unwrap()).join(file)
+    e2e::assets::go_module(module).await.unwrap().join(file)
 }
 
 async fn come_change_and_go(test: &str, definitions: &[String], registered: &[Registered]) {

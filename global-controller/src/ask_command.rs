@@ -11,6 +11,7 @@ use crate::config::{Config, Credentials, SourceConfig};
 use crate::measure::{Answer, Figures, Labels, Sources};
 use crate::remote::Secrets;
 use crate::serve::hub_client;
+use crate::store_command::{CONFIG, ID};
 
 /// Longest wait for an answer, with all retries: a person watches.
 const DEADLINE: Duration = Duration::from_mins(2);
@@ -19,10 +20,10 @@ const DEADLINE: Duration = Duration::from_mins(2);
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// Configuration of the controller: a YAML file.
-    #[arg(long)]
+    #[arg(long, env = CONFIG)]
     config: PathBuf,
     /// Id of this replica, one of store.replicas; wins over the file's.
-    #[arg(long)]
+    #[arg(long, env = ID)]
     id: Option<String>,
     /// Name of one of prometheus.sources; default: the first.
     #[arg(long)]

@@ -218,7 +218,7 @@ impl Config {
         problems
             .require(etcd.is_some() || !data_dir.as_os_str().is_empty(), "dataDir", || "must be a folder".to_owned());
         let history = history::check(store.history, etcd.is_some(), &mut problems);
-        let certificates = certificates::check(tls, enrolment, &mut problems);
+        let certificates = certificates::check(tls, enrolment, &id, &mut problems);
         problems.require(!store.cluster.is_empty(), "store.cluster", || "must be a name".to_owned());
         problems.require(!hub.namespace.is_empty(), "hub.namespace", || "must be a namespace".to_owned());
         problems.require(crds::is_dns_label(&hub.member), "hub.member", || {
@@ -228,7 +228,7 @@ impl Config {
         if let Some(set) = &store.stateful_set {
             problems.require(crate::stateful_set::are_pods(set, &replicas), "store.statefulSet", || {
                 format!(
-                    "'{set}': store.replicas must be {set}-0 and so on, numbered from 1, each with its name in its url"
+                    "'{set}': store.replicas must be its pods in order, as {set}-0, numbered from 1, each with its name in its url"
                 )
             });
             problems.require(!store.join, "store.join", || "must not be set: pods join by themselves".to_owned());

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use federated_store::{Embedded, ReplicaConfig, Store};
 use k8s_openapi::api::apps::v1 as apps;
 use kube::{Api, Client};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::Config;
 
@@ -17,8 +17,8 @@ use crate::config::Config;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Deadline of one request to the hub.
 const DEADLINE: Duration = Duration::from_secs(3);
-/// The time that a pod waits for its removal. The chart gives it a minute, of which the rest of its end may take 18 s.
-const LEAVE_DEADLINE: Duration = Duration::from_secs(40);
+/// The time that a pod waits for its removal. The chart gives it a minute, of which the rest of its end may take 21 s.
+const LEAVE_DEADLINE: Duration = Duration::from_secs(38);
 /// The time between two looks of a pod that waits for its removal.
 const LEAVE_POLL: Duration = Duration::from_millis(100);
 /// The most replicas that a store has.
@@ -63,7 +63,7 @@ impl StatefulSet {
 
     /// Waits until the store can do without this pod, if it is scaled away. One that is only restarted doesn't wait.
     pub async fn leave(&self) {
-        let Ok(Some(wanted)) = self.wanted().await else { return };
+        let Some(wanted) = self.wanted_at_the_end().await else { return };
         if wanted.iter().any(|replica| replica.id == self.own.id) {
             return;
         }
@@ -81,6 +81,25 @@ impl StatefulSet {
                 "this pod ends although the store still counts on it. If the others have no leader now, set replicaCount \
                  back, wait until all pods are ready, and try again: nothing is lost"
             );
+        }
+    }
+
+    /// The replicas that there should be, for a pod that ends: it can't wait long for a hub that is away.
+    async fn wanted_at_the_end(&self) -> Option<Vec<ReplicaConfig>> {
+        let began = Instant::now();
+        loop {
+            match self.wanted().await {
+                Ok(wanted) => return wanted,
+                Err(_) if began.elapsed() < DEADLINE => sleep(LEAVE_POLL).await,
+                Err(error) => {
+                    let error = format!("{error:#}");
+                    tracing::warn!(
+                        error,
+                        "this pod ends as for a restart, since it can't tell whether it is scaled away"
+                    );
+                    return None;
+                }
+            }
         }
     }
 
@@ -102,11 +121,14 @@ impl StatefulSet {
     }
 }
 
-/// The pods of a `StatefulSet` in their order. The URL of each is that of `own`, with the other name.
+/// The pods of a `StatefulSet` in their order. The URL of each is that of `own`, with the other name. Numbers count
+/// from 1, wherever `spec.ordinals` lets the names begin.
 fn pods(set: &str, own: &ReplicaConfig) -> impl Iterator<Item = ReplicaConfig> {
-    (0..).map(move |ordinal| {
-        let id = format!("{set}-{ordinal}");
-        ReplicaConfig { url: own.url.replacen(&own.id, &id, 1), id, number: ordinal + 1 }
+    let ordinal: u32 = own.id.rsplit('-').next().and_then(|text| text.parse().ok()).unwrap_or(0);
+    let first = (u64::from(ordinal) + 1).saturating_sub(own.number);
+    (0..).map(move |place| {
+        let id = format!("{set}-{}", first + place);
+        ReplicaConfig { url: own.url.replacen(&own.id, &id, 1), id, number: place + 1 }
     })
 }
 
@@ -132,6 +154,8 @@ mod tests {
     #[test]
     fn replicas_from_which_no_further_pod_follows_are_refused() {
         assert!(are_pods("c", &[replica("c-0", 1, "c-0.peers"), replica("c-1", 2, "c-1.peers")]));
+        assert!(are_pods("c", &[replica("c-1", 1, "c-1.peers"), replica("c-2", 2, "c-2.peers")]));
+        assert!(!are_pods("c", &[replica("c-0", 1, "c-0.peers"), replica("c-2", 2, "c-2.peers")]));
         assert!(!are_pods("c", &[replica("c-0", 1, "10.0.0.1")]));
         assert!(!are_pods("other", &[replica("c-0", 1, "c-0.peers")]));
         assert!(!are_pods("c", &[replica("c-0", 1, "c-0.peers"), replica("c-1", 2, "c-1.elsewhere")]));

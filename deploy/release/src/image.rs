@@ -17,7 +17,7 @@ use crate::archive::{EXECUTABLE, READABLE, add_file, add_folder, sha256};
 /// User and group of the process, as the charts name them.
 const USER: &str = "65532:65532";
 /// The file in which programs look for authorities.
-const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
+pub const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
 /// Columns of PEM.
 const COLUMNS: usize = 64;
 /// Nobody can tell when it was made: the same commit gives the same bytes.

@@ -1,7 +1,7 @@
 //! Programs compiled from the Go modules in `e2e/tools`.
 
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -119,6 +119,17 @@ fn linker_flags(module: &Path) -> Result<String> {
     let set = [("gitVersion", format!("v{version}").as_str()), ("gitMajor", major), ("gitMinor", minor)]
         .map(|(name, value)| format!("-X k8s.io/component-base/version.{name}={value}"));
     Ok(format!("-s -w {}", set.join(" ")))
+}
+
+/// The folder of a Go module, given as `path@version`, which Go downloads once.
+pub async fn go_module(module: &str) -> Result<PathBuf> {
+    let mut go = tokio::process::Command::new("go");
+    let output = go.args(["mod", "download", "-json", module]).env("GOTOOLCHAIN", "auto").output().await;
+    let output = output.context("failed to run go")?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    anyhow::ensure!(output.status.success(), "{module}: {said}{}", String::from_utf8_lossy(&output.stderr));
+    let download: serde_json::Value = serde_json::from_str(&said)?;
+    Ok(download["Dir"].as_str().context("go names no folder")?.into())
 }
 
 #[cfg(test)]

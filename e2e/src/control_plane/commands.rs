@@ -12,9 +12,6 @@ const CONTROLLERS: &str = "deployment-controller,replicaset-controller,statefuls
                            job-controller,garbage-collector-controller,namespace-controller,serviceaccount-controller,\
                            serviceaccount-token-controller";
 
-/// Label of nodes whose pods really run.
-pub const REAL_NODE: &str = "rollout.example.com/real-node";
-
 /// The ports of one control plane, all on 127.0.0.1.
 pub(super) struct Ports {
     /// etcd's port for its client, the API server.
@@ -72,7 +69,8 @@ pub(super) fn apiserver(assets: &Assets, spec: &Spec, ports: &Ports) -> Launch {
     // Tests use such policies in the place of webhooks.
     let beta =
         ["--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"];
-    let launch = if spec.role != Role::Hub && assets.has_beta_mutating_policies() { launch.args(beta) } else { launch };
+    let is_member = matches!(spec.role, Role::Member { .. });
+    let launch = if is_member && assets.has_beta_mutating_policies() { launch.args(beta) } else { launch };
     if spec.collector.is_none() { launch } else { launch.arg(format!("--tracing-config-file={}", file(TRACING))) }
 }
 
@@ -108,7 +106,5 @@ pub(super) fn kwok(assets: &Assets, dir: &Path, kubeconfig: &Path) -> Launch {
         .arg(kubeconfig)
         .arg("--config")
         .arg(dir.join("stages.yaml"))
-        // All nodes but those that run their pods themselves.
-        .args(["--manage-all-nodes=false", &format!("--manage-nodes-with-label-selector=!{REAL_NODE}")])
-        .arg("--node-ip=127.0.0.1")
+        .args(["--manage-all-nodes=true", "--node-ip=127.0.0.1"])
 }

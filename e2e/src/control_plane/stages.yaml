@@ -56,6 +56,10 @@ spec:
     kind: Pod
   selector:
     matchExpressions:
+    # Our own pods really run.
+    - key: '.metadata.labels["app.kubernetes.io/part-of"]'
+      operator: NotIn
+      values: ["rollout"]
     - key: '.metadata.deletionTimestamp'
       operator: DoesNotExist
     - key: '.status.phase'
@@ -102,6 +106,10 @@ spec:
     kind: Pod
   selector:
     matchExpressions:
+    # Our own pods really run.
+    - key: '.metadata.labels["app.kubernetes.io/part-of"]'
+      operator: NotIn
+      values: ["rollout"]
     - key: '.metadata.deletionTimestamp'
       operator: DoesNotExist
     - key: '.metadata.ownerReferences.[].kind'
@@ -152,6 +160,10 @@ spec:
     kind: Pod
   selector:
     matchExpressions:
+    # Our own pods really run.
+    - key: '.metadata.labels["app.kubernetes.io/part-of"]'
+      operator: NotIn
+      values: ["rollout"]
     - key: '.metadata.deletionTimestamp'
       operator: Exists
   next:

@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, Pod, Secret};
 use kube::{Api, Client, ResourceExt as _};
 
 /// The variables of a container. An error is what the kubelet would say while the pod waits.
 pub(super) async fn variables(
-    client: &Client,
+    cluster: &super::Cluster,
     pod: &Pod,
     container: &Container,
     address: &str,
 ) -> Result<BTreeMap<String, String>> {
-    let mut variables = BTreeMap::new();
+    let server = cluster.server.url.trim_start_matches("https://").rsplit_once(':');
+    let (host, port) = server.context("the API server has no port")?;
+    let own = [("KUBERNETES_SERVICE_HOST", host), ("KUBERNETES_SERVICE_PORT", port)];
+    let mut variables = BTreeMap::from(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
     for variable in container.env.iter().flatten() {
-        let value = value(client, pod, variable, address).await?;
+        let value = value(&cluster.client, pod, variable, address).await?;
         variables.insert(variable.name.clone(), expand(&value, &variables));
     }
     Ok(variables)

@@ -1,24 +1,30 @@
-//! The root folder of a pod: the unpacked image, and the files that the pod's volumes put into it.
+//! The root folder of a pod: the unpacked image, and the files that the pod's volumes and account put into it.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, ServiceAccount, Volume};
+use k8s_openapi::api::core::v1::{ConfigMap, KeyToPath, PersistentVolumeClaim, Pod, Secret, ServiceAccount, Volume};
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
-use release::image;
 
-use super::Host;
+use super::Cluster;
+use super::container::entrypoint;
+use super::translation::Translation;
+use crate::kubeconfig::{self, User};
 
 /// Folder of the token and the authority, as clients look for them.
 const ACCOUNT: &str = "var/run/secrets/kubernetes.io/serviceaccount";
-/// Life of the token; no test lasts longer.
-const TOKEN_SECONDS: i64 = 7_200;
+/// The kubeconfig with that token, for a program that doesn't have this root folder.
+pub(super) const KUBECONFIG: &str = "kubeconfig";
+/// The time after which a pod gets a new token.
+pub(super) const RENEW_TOKEN_AFTER: Duration = Duration::from_hours(1);
+/// Life of the token: it outlasts a night in which the machine sleeps.
+const TOKEN_SECONDS: i64 = 86_400;
 
 /// A folder of this machine that is to appear in the pod's root folder.
 #[derive(Clone, Debug)]
@@ -28,84 +34,95 @@ pub(super) struct Mount {
     pub to: String,
 }
 
-/// Makes the root folder of a pod with the files of its volumes; answers the folders that are still to be mounted.
-pub(super) async fn prepare(host: &Host, pod: &Pod, root: &Path, address: &str) -> Result<Vec<Mount>> {
-    let spec = pod.spec.as_ref().context("the pod has no specification")?;
-    let container = spec.containers.first().context("the pod has no container")?;
-    let image = container.image.clone().unwrap_or_default();
-    let Some(archive) = host.images.get(&image) else {
-        bail!("Back-off pulling image \"{image}\": not found: only {:?} are here", host.images.keys())
-    };
-    unpack(archive, root)?;
-    for folder in ["etc", "proc", "dev", "tmp"] {
-        fs::create_dir_all(root.join(folder))?;
+/// Makes a root folder of an unpacked image. The program is large, so it gets an empty file to be mounted on.
+pub(super) fn make_root(image: &Path, root: &Path) -> Result<()> {
+    let (name, program) = entrypoint(image);
+    copy_all(image, root, &program)?;
+    for folder in ["proc", "dev"] {
+        make_folder(&root.join(folder))?;
     }
-    write_account(host, pod, root).await?;
-    let volumes: BTreeMap<&str, &Volume> =
-        spec.volumes.iter().flatten().map(|volume| (volume.name.as_str(), volume)).collect();
+    write(&root.join(name), b"")
+}
+
+/// The volumes of a pod that can be written. Each gets a link of its name in the pod's folder `dir`.
+pub(super) async fn mounts(cluster: &Cluster, pod: &Pod, dir: &Path) -> Result<Vec<Mount>> {
     let mut mounts = Vec::new();
-    for mount in container.volume_mounts.iter().flatten() {
-        let volume = volumes.get(mount.name.as_str()).with_context(|| format!("there is no volume {}", mount.name))?;
-        let to = mount.mount_path.trim_start_matches('/').to_owned();
-        fs::create_dir_all(root.join(&to))?;
-        match content(host, pod, volume).await? {
-            Content::Folder(from) => mounts.push(Mount { from, to }),
-            Content::Files(files) => {
-                for (name, text) in files {
-                    // This listener is for a port-forward, which arrives on a pod's loopback. Here all pods share one.
-                    let shared = "people: \"127.0.0.1:";
-                    let own = shared.replace("127.0.0.1", address);
-                    let text = String::from_utf8(text).map(|text| text.replace(shared, &own));
-                    fs::write(root.join(&to).join(name), text.map_err(|_| anyhow::anyhow!("a file is no text"))?)?;
-                }
-            }
-        }
+    for (volume, to) in volumes(pod)? {
+        let from = if let Some(source) = &volume.persistent_volume_claim {
+            let claim = beside::<PersistentVolumeClaim>(cluster, pod).get(&source.claim_name).await?;
+            cluster.dir.join(claim.spec.and_then(|spec| spec.volume_name).context("the claim has no volume yet")?)
+        } else if let Some(source) = &volume.host_path {
+            PathBuf::from(&source.path)
+        } else {
+            continue;
+        };
+        make_folder(&from)?;
+        make_folder(&super::root(dir).join(to))?;
+        symlink(&from, dir.join(&volume.name))?;
+        mounts.push(Mount { from, to: to.to_owned() });
     }
     Ok(mounts)
 }
 
-enum Content {
-    Folder(PathBuf),
-    Files(BTreeMap<String, Vec<u8>>),
+/// Writes the files of a pod's `ConfigMap`s and Secrets, as they are now.
+pub(super) async fn write_volumes(pod: &Pod, translation: &Translation<'_>) -> Result<()> {
+    for (volume, to) in volumes(pod)? {
+        for (name, bytes) in content(pod, volume, translation).await? {
+            write(&translation.root.join(to).join(name), &bytes)?;
+        }
+    }
+    Ok(())
 }
 
-async fn content(host: &Host, pod: &Pod, volume: &Volume) -> Result<Content> {
-    let namespace = pod.namespace().unwrap_or_default();
-    if let Some(source) = &volume.config_map {
-        let map = Api::<ConfigMap>::namespaced(host.client.clone(), &namespace).get(&source.name).await?;
-        let files = map.data.unwrap_or_default().into_iter().map(|(name, text)| (name, text.into_bytes()));
-        return Ok(Content::Files(files.collect()));
-    }
-    if let Some(source) = &volume.secret {
-        let name = source.secret_name.clone().unwrap_or_default();
-        let secret = Api::<Secret>::namespaced(host.client.clone(), &namespace).get(&name).await?;
-        let files = secret.data.unwrap_or_default().into_iter().map(|(name, bytes)| (name, bytes.0));
-        return Ok(Content::Files(files.collect()));
-    }
-    if let Some(source) = &volume.persistent_volume_claim {
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(host.client.clone(), &namespace);
-        let claim = claims.get(&source.claim_name).await?;
-        let name = claim.spec.and_then(|spec| spec.volume_name).context("the claim has no volume yet")?;
-        let folder = host.volumes.join(name);
-        fs::create_dir_all(&folder)?;
-        let group = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref()?.fs_group);
-        let group = group.and_then(|group| u32::try_from(group).ok());
-        if is_root() {
-            chown(&folder, group, group).context("failed to give a volume to its pod")?;
+/// The volumes that the pod's container mounts, each with its path there, without the first slash.
+fn volumes(pod: &Pod) -> Result<Vec<(&Volume, &str)>> {
+    let spec = pod.spec.as_ref().context("the pod has no specification")?;
+    let mut mounted = Vec::new();
+    for mount in spec.containers.iter().flat_map(|container| container.volume_mounts.iter().flatten()) {
+        if mount.sub_path.is_some() || mount.sub_path_expr.is_some() {
+            bail!("volume {} is mounted by a sub-path, whose files a kubelet never renews", mount.name);
         }
-        return Ok(Content::Folder(folder));
+        let volume = spec.volumes.iter().flatten().find(|volume| volume.name == mount.name);
+        let volume = volume.with_context(|| format!("there is no volume {}", mount.name))?;
+        mounted.push((volume, mount.mount_path.trim_start_matches('/')));
     }
-    bail!("no node here knows what volume {} is", volume.name)
+    Ok(mounted)
+}
+
+/// The files of a volume by their paths in it; none of a volume that can be written.
+async fn content(pod: &Pod, volume: &Volume, translation: &Translation<'_>) -> Result<BTreeMap<String, Vec<u8>>> {
+    let secrets = beside::<Secret>(translation.cluster, pod);
+    let mut files = BTreeMap::new();
+    if let Some(source) = &volume.config_map {
+        let map = beside::<ConfigMap>(translation.cluster, pod).get(&source.name).await?;
+        for (name, text) in map.data.unwrap_or_default() {
+            files.insert(name, translation.configuration(&text)?.into_bytes());
+        }
+    } else if let Some(source) = &volume.secret {
+        let secret = secrets.get(source.secret_name.as_deref().unwrap_or_default()).await?;
+        files.extend(secret.data.into_iter().flatten().map(|(name, bytes)| (name, bytes.0)));
+    } else if let Some(projected) = &volume.projected {
+        for source in projected.sources.iter().flatten() {
+            let source = source.secret.as_ref().context("only Secrets can be projected here")?;
+            let mut data = secrets.get(&source.name).await?.data.unwrap_or_default();
+            for KeyToPath { key, path, .. } in source.items.iter().flatten() {
+                let bytes = data.remove(key).with_context(|| format!("Secret {} has no key {key}", source.name))?;
+                files.insert(path.clone(), bytes.0);
+            }
+        }
+    } else if volume.persistent_volume_claim.is_none() && volume.host_path.is_none() {
+        bail!("no node here knows what volume {} is", volume.name)
+    }
+    Ok(files)
 }
 
 /// The pod's own token and the API server's authority, as an admission plugin and the kubelet together bring them.
-async fn write_account(host: &Host, pod: &Pod, root: &Path) -> Result<()> {
+pub(super) async fn write_account(pod: &Pod, translation: &Translation<'_>) -> Result<()> {
+    let Translation { cluster, root, .. } = translation;
     let spec = pod.spec.as_ref().context("the pod has no specification")?;
     let (Some(name), Some(true)) = (&spec.service_account_name, spec.automount_service_account_token) else {
         return Ok(());
     };
-    let namespace = pod.namespace().unwrap_or_default();
-    let accounts: Api<ServiceAccount> = Api::namespaced(host.client.clone(), &namespace);
     let bound = BoundObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),
@@ -118,47 +135,58 @@ async fn write_account(host: &Host, pod: &Pod, root: &Path) -> Result<()> {
         ..TokenRequestSpec::default()
     };
     let request = TokenRequest { spec: Some(request), ..TokenRequest::default() };
+    let accounts = beside::<ServiceAccount>(cluster, pod);
     let answer = accounts.create_token_request(name, &PostParams::default(), &request).await?;
     let token = answer.status.and_then(|status| status.token).context("there is no token in the answer")?;
-    let folder = root.join(ACCOUNT);
-    fs::create_dir_all(&folder)?;
-    fs::write(folder.join("token"), token)?;
-    fs::write(folder.join("ca.crt"), &host.server.ca)?;
-    fs::write(folder.join("namespace"), namespace)?;
+    let (folder, namespace) = (root.join(ACCOUNT), pod.namespace().unwrap_or_default());
+    for (name, text) in [("token", &token), ("ca.crt", &cluster.server.ca), ("namespace", &namespace)] {
+        write(&folder.join(name), text.as_bytes())?;
+    }
+    if translation.is_on_machine() {
+        let user = User::TokenFile(folder.join("token"));
+        kubeconfig::write(&root.join(KUBECONFIG), &cluster.name, &cluster.server, &user)?;
+    }
     Ok(())
 }
 
-/// Unpacks an image into a new folder. Pods of one image share the files, as links.
-fn unpack(archive: &Path, root: &Path) -> Result<()> {
-    // One at a time, so that nobody links a file that is half there.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let unpacked = archive.with_extension("unpacked");
-    if !unpacked.is_dir() {
-        image::unpack(archive, &unpacked)?;
-    }
-    if root.is_dir() {
-        fs::remove_dir_all(root)?;
-    }
-    link_all(&unpacked, root)
+/// The objects of a kind in a pod's namespace.
+fn beside<K>(cluster: &Cluster, pod: &Pod) -> Api<K>
+where
+    K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
+{
+    Api::namespaced(cluster.client.clone(), &pod.namespace().unwrap_or_default())
 }
 
-fn link_all(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to)?;
+/// Writes a file for the pod's user unless it is the same. Whole or not at all: the pod may be reading it.
+pub(super) fn write(file: &Path, bytes: &[u8]) -> Result<()> {
+    if fs::read(file).is_ok_and(|there| there == bytes) {
+        return Ok(());
+    }
+    let unfinished = file.with_extension("unfinished");
+    make_folder(file.parent().context("a file needs a folder")?)?;
+    fs::write(&unfinished, bytes)?;
+    fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o644))?;
+    fs::rename(unfinished, file).with_context(|| format!("failed to write \"{}\"", file.display()))
+}
+
+/// Makes a folder that the pod's user can enter, whatever this process's umask is.
+fn make_folder(folder: &Path) -> Result<()> {
+    let missing: Vec<&Path> = folder.ancestors().take_while(|folder| !folder.exists()).collect();
+    fs::create_dir_all(folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;
+    Ok(missing.into_iter().try_for_each(|made| fs::set_permissions(made, fs::Permissions::from_mode(0o755)))?)
+}
+
+fn copy_all(from: &Path, to: &Path, except: &Path) -> Result<()> {
+    make_folder(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            link_all(&entry.path(), &target)?;
-        } else if fs::hard_link(entry.path(), &target).is_err() {
+        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        if source.is_dir() {
+            copy_all(&source, &target, except)?;
+        } else if source != except && fs::hard_link(&source, &target).is_err() {
             // The two folders are on different disks.
-            fs::copy(entry.path(), &target)?;
+            fs::copy(source, target)?;
         }
     }
     Ok(())
-}
-
-/// True if this process may mount folders and change users as it likes.
-pub(super) fn is_root() -> bool {
-    fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }

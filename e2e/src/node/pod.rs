@@ -1,211 +1,254 @@
-//! The life of one pod: started, asked whether it is ready, started again when it ends, ended when it is deleted.
+//! The life of one pod: started, probed, started again when it ends, ended when it is deleted.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
-use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod, Probe};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use anyhow::{Context as _, Result, bail};
+use k8s_openapi::api::core::v1::{Container as ContainerSpec, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
+use super::container::{Container, IMAGE_USER};
 use super::environment::{expand, variables};
-use super::files::{is_root, prepare};
-use super::surroundings::{Surroundings, address};
-use super::{Host, files};
-use crate::part::http_client;
-use crate::process::{Launch, Process};
+use super::files::{self, KUBECONFIG, Mount, RENEW_TOKEN_AFTER};
+use super::probes::Probes;
+use super::surroundings::{Surroundings, address_of};
+use super::translation::Translation;
+use super::{Cluster, Slot};
+use crate::part::{Part, Ready};
+use crate::process::Process;
 
-/// Starts a program in its root folder.
-const SCRIPT: &str = include_str!("container.sh");
 /// The script in a pod's folder that runs its program once more, with other arguments.
 pub(super) const ENTER: &str = "enter.sh";
 /// The waiting times before a container is started again: the first, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(20));
+/// The least time between two readings of a pod's `ConfigMap`s and Secrets.
+const REFRESH_EVERY: Duration = Duration::from_secs(4);
 /// The time that taking a pod down lasts, one pod after the other. `kubectl delete` waits for ever for a pod that is
 /// replaced under its name while kubectl sets its watch up.
 const TEARDOWN: Duration = Duration::from_secs(2);
 /// The time that a pod has to end if it says nothing else.
 const GRACE_SECONDS: i64 = 30;
 
-/// A pod on this node.
-pub(super) struct Running {
-    host: Arc<Host>,
+/// A pod that is on a node.
+pub(super) struct PodLife {
+    cluster: Arc<Cluster>,
     pods: Api<Pod>,
     name: String,
     address: String,
-    /// Its root folder.
-    root: PathBuf,
-    process: Option<Process>,
-    started: Timestamp,
-    restarts: i32,
+    dir: PathBuf,
+    part: Arc<Part>,
+    slot: Option<Arc<Slot>>,
+    stage: Stage,
+    /// The last process of the container.
+    attempt: Attempt,
+    /// The next waiting time before a restart.
     pause: Duration,
-    /// The time of the next start.
-    next: Instant,
-    /// The time from which on it is killed, once it was asked to end.
-    killed_at: Option<Instant>,
-    /// The time at which its process was first seen to be gone, once the pod was deleted.
-    ended_at: Option<Instant>,
-    probed: Instant,
-    ready: bool,
-    /// True if it has ended for good, as that of a Job.
-    over: bool,
     /// The status that was written last.
     told: Value,
 }
 
-impl Running {
-    pub fn new(host: Arc<Host>, pod: &Pod) -> Self {
+enum Stage {
+    /// The container is to be started at this time.
+    Start(Instant),
+    Run(Volumes),
+    /// The container has ended for good, as that of a Job.
+    Over,
+    /// The pod is deleted. Its process was asked to end, and is killed at this time.
+    Termination(Arc<Process>, Instant),
+    /// The pod is deleted, and its process is gone since this time.
+    Teardown(Instant),
+}
+
+/// The volumes of a container that runs.
+struct Volumes {
+    mounts: Vec<Mount>,
+    written_at: Instant,
+    token_at: Instant,
+}
+
+#[derive(Default)]
+struct Attempt {
+    /// Its number, from 1.
+    number: i32,
+    pid: Option<u32>,
+    started: Timestamp,
+    probes: Probes,
+}
+
+/// The reason and the message of a container that doesn't run.
+type Wait = (&'static str, String);
+
+impl PodLife {
+    pub fn new(cluster: Arc<Cluster>, pod: &Pod) -> Self {
         let name = pod.name_any();
+        let slot = cluster.setup.slots.iter().find(|slot| slot.take(&name)).cloned();
+        let (part, address, dir) = if let Some(slot) = &slot {
+            (Arc::clone(&slot.part), slot.address.clone(), slot.dir.clone())
+        } else {
+            let part = Part::without_command(&format!("{}/{name}", cluster.name), &cluster.setup.logs, Ready::AtOnce);
+            (part, address_of(&cluster.server.url, &name), cluster.dir.join(&name))
+        };
         Self {
-            pods: Api::namespaced(host.client.clone(), &pod.namespace().unwrap_or_default()),
-            address: address(&host, pod),
-            root: host.dir.join(&name).join(pod.uid().unwrap_or_default()),
-            host,
+            pods: Api::namespaced(cluster.client.clone(), &pod.namespace().unwrap_or_default()),
+            cluster,
             name,
-            process: None,
-            started: Timestamp::now(),
-            restarts: 0,
+            address,
+            dir,
+            part,
+            slot,
+            stage: Stage::Start(Instant::now()),
+            attempt: Attempt::default(),
             pause: PAUSES.0,
-            next: Instant::now(),
-            killed_at: None,
-            ended_at: None,
-            probed: Instant::now(),
-            ready: false,
-            over: false,
             told: Value::Null,
         }
     }
 
-    /// Does the next thing for this pod.
-    pub async fn look(&mut self, pod: &Pod, surroundings: &Surroundings) -> Result<()> {
+    /// Does the next thing for this pod. True if it needs nothing soon.
+    pub async fn look(&mut self, pod: &Pod, surroundings: &Surroundings) -> Result<bool> {
         if pod.metadata.deletion_timestamp.is_some() {
-            return self.end(pod).await;
+            return self.end(pod).await.map(|()| false);
         }
-        if self.over {
-            return Ok(());
+        let spec = pod.spec.as_ref().context("the pod has no specification")?;
+        let container = spec.containers.first().context("the pod has no container")?;
+        if self.slot.is_none() {
+            self.notice_death(spec.restart_policy.as_deref()).await?;
         }
-        let container = pod.spec.as_ref().and_then(|spec| spec.containers.first());
-        let container = container.context("the pod has no container")?;
-        let mut waiting = None;
-        if self.process.as_ref().is_some_and(|process| process.exit_status().is_some()) {
-            let status = self.process.take().and_then(|process| process.exit_status());
-            self.ready = false;
-            if pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()) == Some("Never") {
-                return self.over(status.and_then(|status| status.code()).unwrap_or(1)).await;
+        let wait = match self.stage {
+            Stage::Start(at) if Instant::now() < at => {
+                Some(("CrashLoopBackOff", "back-off restarting failed container".to_owned()))
             }
-            self.restarts += 1;
-            self.next = Instant::now() + self.pause;
-            self.pause = (self.pause * 2).min(PAUSES.1);
-        }
-        if self.process.is_none() {
-            if Instant::now() < self.next {
-                waiting = Some(("CrashLoopBackOff", "back-off restarting failed container".to_owned()));
-            } else if let Err(error) = self.start(pod, container).await {
-                waiting = Some(("CreateContainerConfigError", format!("{error:#}")));
+            Stage::Start(_) => {
+                let obstacle = self.start(pod, container, surroundings).await.err().map(|error| format!("{error:#}"));
+                if let Some(slot) = &self.slot {
+                    slot.set_obstacle(obstacle.clone());
+                }
+                obstacle.map(|obstacle| ("CreateContainerConfigError", obstacle))
             }
-        }
-        if self.process.is_some() {
-            // Whole or not at all: the pod may be looking a name up.
-            let unfinished = self.root.join("etc/hosts.unfinished");
-            std::fs::write(&unfinished, &surroundings.hosts)?;
-            std::fs::rename(unfinished, self.root.join("etc/hosts"))?;
+            Stage::Run(_) => {
+                if let Err(error) = self.refresh(pod, surroundings).await {
+                    self.cluster.note(&format!("{} keeps its old files: {error:#}", self.name));
+                }
+                let how = || format!("`playground start {}` brings it back", self.part.name());
+                (self.slot.is_some() && self.part.pid().is_none()).then(|| ("Stopped", how()))
+            }
+            Stage::Over | Stage::Termination(..) | Stage::Teardown(_) => return Ok(true),
+        };
+        if wait.is_none() {
             self.probe(container).await;
         }
-        self.tell(container, waiting).await
+        let is_calm = wait.as_ref().map_or(self.attempt.probes.is_ready(), |(reason, _)| *reason == "Stopped");
+        self.tell(container, wait).await.map(|()| is_calm)
     }
 
-    async fn start(&mut self, pod: &Pod, container: &Container) -> Result<()> {
-        let mounts = prepare(&self.host, pod, &self.root, &self.address).await?;
-        let mut variables = variables(&self.host.client, pod, container, &self.address).await?;
-        let (host, port) = self.host.server.url.rsplit_once(':').context("the API server has no port")?;
-        let host = host.trim_start_matches("https://");
-        let own = [("KUBERNETES_SERVICE_HOST", host), ("KUBERNETES_SERVICE_PORT", port)];
-        variables.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let log = self.host.logs.join(format!("{}-{}.log", self.host.cluster, self.name));
-        let launch = self.launch(pod, container, &mounts, &variables);
-        std::fs::write(self.root.with_file_name(ENTER), launch.script())?;
-        let launch = launch.args(container.args.iter().flatten().map(|argument| expand(argument, &variables)));
-        self.process = Some(Process::start(&launch, &log)?);
-        self.started = Timestamp::now();
+    async fn notice_death(&mut self, restart_policy: Option<&str>) -> Result<()> {
+        let Some(status) = self.part.take_death() else { return Ok(()) };
+        self.stage = Stage::Start(Instant::now() + self.pause);
+        self.pause = (self.pause * 2).min(PAUSES.1);
+        if restart_policy == Some("Never") {
+            let phase = if status.success() { "Succeeded" } else { "Failed" };
+            self.write_status(json!({"phase": phase, "message": status.to_string()})).await?;
+            self.stage = Stage::Over;
+        }
         Ok(())
     }
 
-    /// The container's program, without its arguments.
-    fn launch(
-        &self,
-        pod: &Pod,
-        container: &Container,
-        mounts: &[files::Mount],
-        variables: &BTreeMap<String, String>,
-    ) -> Launch {
-        let security = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
-        let user = security.and_then(|one| Some(format!("{}:{}", one.run_as_user?, one.run_as_group?)));
-        let mut launch = Launch::new("unshare").args(["--mount", "--pid", "--fork", "--kill-child=KILL"]);
-        let mut user = user.unwrap_or_default();
-        if !is_root() {
-            // Whoever is nobody here can only play root in a namespace of their own.
-            launch = launch.args(["--user", "--map-root-user"]);
-            user = String::new();
+    async fn start(&mut self, pod: &Pod, container: &ContainerSpec, surroundings: &Surroundings) -> Result<()> {
+        let (cluster, root) = (&*self.cluster, &super::root(&self.dir));
+        let (images, name) = (&cluster.setup.images, container.image.clone().unwrap_or_default());
+        let Some(image) = images.get(&name) else {
+            bail!("Back-off pulling image \"{name}\": not found: only {:?} are here", images.keys())
+        };
+        let variables = variables(cluster, pod, container, &self.address).await?;
+        if self.dir.exists() {
+            std::fs::remove_dir_all(&self.dir)?;
         }
-        launch = launch.args(["sh", "-c", SCRIPT, "container"]).arg(&self.root).arg(user);
-        launch = launch.args(mounts.iter().map(|mount| format!("{}:{}", mount.from.display(), mount.to)));
-        let image = container.image.as_deref().unwrap_or_default();
-        // The entrypoint of our images is the program of their name.
-        let name = image.rsplit('/').next().unwrap_or_default().split([':', '@']).next().unwrap_or_default();
-        launch = launch.args(["--", &format!("/{name}")]);
-        variables.iter().fold(launch.on_loopback_only(), |launch, (name, value)| launch.env(name, value))
+        files::make_root(image, root)?;
+        let mounts = files::mounts(cluster, pod, &self.dir).await?;
+        let translation = Translation { cluster, surroundings, address: &self.address, root, mounts: &mounts };
+        let arguments = container.args.iter().flatten().map(|argument| expand(argument, &variables));
+        let arguments = translation.arguments(arguments.collect())?;
+        files::write_volumes(pod, &translation).await?;
+        files::write_account(pod, &translation).await?;
+        surroundings.write_hosts(root)?;
+
+        let security = pod.spec.as_ref().and_then(|spec| spec.security_context.clone()).unwrap_or_default();
+        let user = (security.run_as_user.unwrap_or(IMAGE_USER), security.run_as_group.unwrap_or(IMAGE_USER));
+        let launch = Container { image, root, mounts: &mounts, user }.launch(cluster.setup.isolation);
+        let mut launch = launch.on_loopback_only();
+        for (name, value) in &variables {
+            launch = launch.env(name, &translation.paths(value));
+        }
+        if translation.is_on_machine() {
+            launch = launch.env("KUBECONFIG", &root.join(KUBECONFIG).to_string_lossy());
+        }
+        std::fs::write(self.dir.join(ENTER), launch.script())?;
+        self.part.run_as(launch.args(arguments))?;
+        self.stage = Stage::Run(Volumes { mounts, written_at: Instant::now(), token_at: Instant::now() });
+        Ok(())
     }
 
-    /// Asks whether it is ready, as often as its pod says.
-    async fn probe(&mut self, container: &Container) {
-        let Some(probe) = &container.readiness_probe else {
-            self.ready = true;
-            return;
-        };
-        let every = if self.ready { probe.period_seconds.unwrap_or(10) } else { 1 };
-        if self.probed.elapsed() < Duration::from_secs(u64::try_from(every).unwrap_or(1)) {
-            return;
+    /// Brings names, files and the token up to date.
+    async fn refresh(&mut self, pod: &Pod, surroundings: &Surroundings) -> Result<()> {
+        let Stage::Run(Volumes { mounts, written_at, token_at }) = &mut self.stage else { return Ok(()) };
+        let root = &super::root(&self.dir);
+        surroundings.write_hosts(root)?;
+        let translation = Translation { cluster: &self.cluster, surroundings, address: &self.address, root, mounts };
+        if token_at.elapsed() >= RENEW_TOKEN_AFTER {
+            files::write_account(pod, &translation).await?;
+            *token_at = Instant::now();
         }
-        self.probed = Instant::now();
-        let ports = container.ports.as_deref().unwrap_or_default();
-        let ready = match url(probe, ports, &self.address) {
-            Some(url) => match http_client(None) {
-                Ok(client) => client.get(url).send().await.is_ok_and(|answer| answer.status().is_success()),
-                Err(_) => false,
-            },
-            None => true,
-        };
-        if ready {
+        if written_at.elapsed() >= REFRESH_EVERY {
+            *written_at = Instant::now();
+            files::write_volumes(pod, &translation).await?;
+        }
+        Ok(())
+    }
+
+    async fn probe(&mut self, container: &ContainerSpec) {
+        let pid = self.part.pid();
+        if pid.is_some() && pid != self.attempt.pid {
+            let number = self.attempt.number + 1;
+            self.attempt = Attempt { number, pid, started: Timestamp::now(), probes: Probes::default() };
+        }
+        self.attempt.probes.ask(container, &self.address).await;
+        if self.attempt.probes.is_ready() {
             self.pause = PAUSES.0;
         }
-        self.ready = ready;
+        // A part of a playground may be frozen on purpose.
+        if self.attempt.probes.is_dead() && self.slot.is_none() {
+            self.cluster.note(&format!("{} fails its probe, and is started again", self.name));
+            self.part.kill();
+            self.stage = Stage::Start(Instant::now() + self.pause);
+        }
     }
 
-    /// Writes the status if it is another one.
-    async fn tell(&mut self, container: &Container, waiting: Option<(&str, String)>) -> Result<()> {
-        let runs = self.process.is_some();
-        let state = match &waiting {
+    async fn tell(&mut self, container: &ContainerSpec, wait: Option<Wait>) -> Result<()> {
+        let Attempt { number, started, probes, .. } = &self.attempt;
+        let state = match &wait {
             Some((reason, message)) => json!({"waiting": {"reason": reason, "message": message}}),
-            None => json!({"running": {"startedAt": self.started.to_string()}}),
+            None => json!({"running": {"startedAt": started.to_string()}}),
         };
-        let ready = self.ready && runs;
-        let word = if ready { "True" } else { "False" };
-        let condition = |kind: &str| json!({"type": kind, "status": word});
-        let status = json!({
-            "phase": if runs || self.restarts > 0 { "Running" } else { "Pending" },
+        let ready = wait.is_none() && probes.is_ready() && !probes.is_dead();
+        let condition = |kind: &str| json!({"type": kind, "status": if ready { "True" } else { "False" }});
+        self.write_status(json!({
+            "phase": if *number > 0 { "Running" } else { "Pending" },
             "hostIP": "127.0.0.1", "podIP": self.address, "podIPs": [{"ip": self.address}],
             "conditions": [condition("Ready"), condition("ContainersReady"), {"type": "PodScheduled", "status": "True"}],
             "containerStatuses": [{
-                "name": container.name, "image": container.image, "imageID": "", "ready": ready, "started": runs,
-                "restartCount": self.restarts, "state": state,
+                "name": container.name, "image": container.image, "imageID": "", "ready": ready, "started": wait.is_none(),
+                "restartCount": (number - 1).max(0), "state": state,
             }],
-        });
+        }))
+        .await
+    }
+
+    /// Writes the status if it is another one.
+    async fn write_status(&mut self, status: Value) -> Result<()> {
         if status != self.told {
             let patch = Patch::Merge(json!({"status": status}));
             self.pods.patch_status(&self.name, &PatchParams::default(), &patch).await?;
@@ -214,59 +257,50 @@ impl Running {
         Ok(())
     }
 
-    /// Says that the pod has ended for good.
-    async fn over(&mut self, code: i32) -> Result<()> {
-        let phase = if code == 0 { "Succeeded" } else { "Failed" };
-        let patch = Patch::Merge(json!({"status": {"phase": phase, "message": format!("exit code {code}")}}));
-        self.pods.patch_status(&self.name, &PatchParams::default(), &patch).await?;
-        self.over = true;
+    /// Ends the process, politely first, then lets the pod go.
+    async fn end(&mut self, pod: &Pod) -> Result<()> {
+        let now = Instant::now();
+        match &self.stage {
+            Stage::Termination(process, deadline) if process.exit_status().is_none() && now < *deadline => {}
+            Stage::Termination(process, _) => {
+                process.kill_and_reap();
+                self.stage = Stage::Teardown(now);
+            }
+            Stage::Teardown(since) if !self.is_torn_down(*since) => {}
+            Stage::Teardown(_) => match self.pods.delete(&self.name, &DeleteParams::default().grace_period(0)).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                deleted => drop(deleted.context("failed to let a pod go")?),
+            },
+            Stage::Start(_) | Stage::Run(_) | Stage::Over => {
+                self.stage = Stage::Teardown(now);
+                if let Some(process) = self.part.retire() {
+                    process.signal(Signal::SIGTERM);
+                    let seconds = pod.metadata.deletion_grace_period_seconds.unwrap_or(GRACE_SECONDS);
+                    self.stage = Stage::Termination(process, now + Duration::from_secs(seconds.unsigned_abs()));
+                }
+            }
+        }
         Ok(())
     }
 
     /// True once it is this pod's turn to go; the next one's teardown begins then.
-    fn is_torn_down(&mut self) -> bool {
-        let mut last_gone = self.host.last_gone.lock().unwrap_or_else(PoisonError::into_inner);
-        let began = (*self.ended_at.get_or_insert_with(Instant::now)).max(*last_gone);
-        let is_over = began.elapsed() >= TEARDOWN;
+    fn is_torn_down(&self, since: Instant) -> bool {
+        let mut last_gone = self.cluster.last_gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_over = since.max(*last_gone).elapsed() >= TEARDOWN;
         if is_over {
             *last_gone = Instant::now();
         }
         is_over
     }
-
-    /// Ends the process, politely first, then lets the pod go.
-    async fn end(&mut self, pod: &Pod) -> Result<()> {
-        let seconds = pod.metadata.deletion_grace_period_seconds.unwrap_or(GRACE_SECONDS);
-        if let Some(process) = self.process.as_ref().filter(|process| process.exit_status().is_none()) {
-            match self.killed_at {
-                None => {
-                    process.signal_group(Signal::SIGTERM);
-                    let grace = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-                    self.killed_at = Some(Instant::now() + grace);
-                }
-                Some(at) if Instant::now() > at => process.kill_and_reap(),
-                Some(_) => {}
-            }
-            return Ok(());
-        }
-        self.process = None;
-        if !self.is_torn_down() {
-            return Ok(());
-        }
-        let _ = std::fs::remove_dir_all(&self.root);
-        match self.pods.delete(&self.name, &DeleteParams::default().grace_period(0)).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            Err(error) => Err(error).context("failed to let a pod go"),
-            Ok(_) => Ok(()),
-        }
-    }
 }
 
-fn url(probe: &Probe, ports: &[ContainerPort], address: &str) -> Option<String> {
-    let ask = probe.http_get.as_ref()?;
-    let port = match &ask.port {
-        IntOrString::Int(port) => *port,
-        IntOrString::String(name) => ports.iter().find(|port| port.name.as_ref() == Some(name))?.container_port,
-    };
-    Some(format!("http://{address}:{port}{}", ask.path.as_deref().unwrap_or("/")))
+impl Drop for PodLife {
+    fn drop(&mut self) {
+        if let Some(process) = self.part.retire() {
+            process.kill_and_reap();
+        }
+        if let Some(slot) = &self.slot {
+            slot.release();
+        }
+    }
 }

@@ -1,11 +1,11 @@
 //! The part of a kubelet that forwards ports and runs the commands of `kubectl exec`. kwok has one, which wants to know the pods beforehand.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
 
+use super::Cluster;
 use super::pod::ENTER;
 use super::surroundings::address_of;
 use crate::assets::{Assets, Program};
@@ -27,13 +27,15 @@ pub(super) struct StreamingServer {
 }
 
 impl StreamingServer {
-    pub async fn start(plane: &ControlPlane, dir: &Path, logs: &Path) -> Result<Self> {
+    pub async fn start(plane: &ControlPlane, cluster: &Cluster) -> Result<Self> {
+        let dir = &cluster.dir;
         let assets = Assets::ensure(&[Program::Kwok], &Progress::stderr()).await?;
         let port = Port::take()?;
         let (namespace, name, people) = PODS;
         let mut text = STAGES.to_owned();
-        for name in (0..REPLICAS).map(|number| format!("{name}-{number}")) {
-            let target = json!({"port": people, "address": address_of(&plane.server().url, namespace, &name)});
+        let parts = cluster.setup.slots.iter().map(|slot| slot.part.name().to_owned());
+        for name in (0..REPLICAS).map(|number| format!("{name}-{number}")).chain(parts) {
+            let target = json!({"port": people, "address": address_of(&plane.server().url, &name)});
             let forward = json!({
                 "apiVersion": "kwok.x-k8s.io/v1alpha1",
                 "kind": "PortForward",
@@ -67,7 +69,6 @@ impl StreamingServer {
             format!("--node-port={}", port.number()),
             format!("--server-address=127.0.0.1:{}", port.number()),
         ]);
-        let log = logs.join(format!("{}-kubelet.log", plane.name()));
-        Ok(Self { port, _process: Process::start(&launch.on_loopback_only(), &log)? })
+        Ok(Self { port, _process: Process::start(&launch.on_loopback_only(), &cluster.log())? })
     }
 }

@@ -1,7 +1,8 @@
-//! The surroundings of a pod: the other pods, names for `/etc/hosts`, volumes for claims, and the load balancer.
+//! The surroundings of a pod: names for `/etc/hosts`, volumes for claims, and the load balancer.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Service};
@@ -10,58 +11,67 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::Host;
+use super::Cluster;
 
 /// Annotation by which the scheduler knows that a claim has its volume.
 const BOUND: &str = "pv.kubernetes.io/bind-completed";
 
-/// All pods of the cluster, and the text of `/etc/hosts`.
+/// The names that pods can look up.
 pub(super) struct Surroundings {
-    pub pods: Vec<Pod>,
-    pub hosts: String,
+    /// Each name with its address.
+    pub names: Vec<(String, String)>,
 }
 
 impl Surroundings {
-    /// Looks around, and gives claims their volumes and Services their address.
-    pub async fn look(host: &Host, pods: Vec<Pod>) -> Result<Self> {
-        bind_claims(host).await?;
-        let services: Api<Service> = Api::all(host.client.clone());
-        let mut hosts = "127.0.0.1 localhost\n".to_owned();
-        for pod in &pods {
+    /// Looks around a hub, and gives claims their volumes and Services their address. An agent needs none of that.
+    pub async fn look(cluster: &Cluster, pods: &[Pod]) -> Result<Self> {
+        let mut names = Vec::new();
+        if !cluster.is_hub {
+            return Ok(Self { names });
+        }
+        if !pods.iter().all(super::is_scheduled) {
+            bind_claims(cluster).await?;
+        }
+        for pod in pods {
             let Some(spec) = &pod.spec else { continue };
             if let (Some(name), Some(domain)) = (&spec.hostname, &spec.subdomain) {
                 let namespace = pod.namespace().unwrap_or_default();
-                writeln!(hosts, "{} {name}.{domain}.{namespace}.svc", address(host, pod))?;
+                names.push((format!("{name}.{domain}.{namespace}.svc"), address_of(&cluster.server.url, name)));
             }
         }
-        for service in services.list(&ListParams::default()).await?.items {
+        let services: Api<Service> = Api::all(cluster.client.clone());
+        for service in services.list(&ListParams::default().labels(super::OURS)).await?.items {
             let behind = pods.iter().find(|pod| is_ready(pod) && is_selected(&service, pod));
-            let Some(address) = behind.map(|pod| address(host, pod)) else { continue };
+            let Some(address) = behind.and_then(|pod| pod.status.as_ref()?.pod_ip.clone()) else { continue };
             let (name, namespace) = (service.name_any(), service.namespace().unwrap_or_default());
-            writeln!(hosts, "{address} {name}.{namespace}.svc")?;
+            names.push((format!("{name}.{namespace}.svc"), address.clone()));
             let spec = service.spec.as_ref();
             let known = service
                 .status
                 .as_ref()
                 .and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref()?.first()?.ip.as_ref());
             if spec.is_some_and(|spec| spec.type_.as_deref() == Some("LoadBalancer")) && known != Some(&address) {
-                let services: Api<Service> = Api::namespaced(host.client.clone(), &namespace);
+                let services: Api<Service> = Api::namespaced(cluster.client.clone(), &namespace);
                 let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": address}]}}});
                 services.patch_status(&name, &PatchParams::default(), &Patch::Merge(status)).await?;
             }
         }
-        Ok(Self { pods, hosts })
+        Ok(Self { names })
+    }
+
+    /// Writes `/etc/hosts` of a pod.
+    pub fn write_hosts(&self, root: &Path) -> Result<()> {
+        let mut text = "127.0.0.1 localhost\n".to_owned();
+        for (name, address) in &self.names {
+            writeln!(text, "{address} {name}")?;
+        }
+        super::files::write(&root.join("etc/hosts"), text.as_bytes())
     }
 }
 
-/// The address of a pod.
-pub(super) fn address(host: &Host, pod: &Pod) -> String {
-    address_of(&host.server.url, &pod.namespace().unwrap_or_default(), &pod.name_any())
-}
-
-/// The address of the pod of this name: always the same in this cluster, and no other's by all odds.
-pub(super) fn address_of(cluster: &str, namespace: &str, name: &str) -> String {
-    let name = format!("{cluster}/{namespace}/{name}");
+/// The address of the pod or slot of this name: always the same in this cluster, and no other's by all odds.
+pub(super) fn address_of(cluster: &str, name: &str) -> String {
+    let name = format!("{cluster}/{name}");
     let hash = Sha256::digest(name.as_bytes());
     // 127.0.x.y is left to everybody else, and 0 and 255 at the end are no hosts.
     Ipv4Addr::new(127, 1 + hash[0] % 250, hash[1], 1 + hash[2] % 250).to_string()
@@ -79,8 +89,8 @@ fn is_selected(service: &Service, pod: &Pod) -> bool {
 }
 
 /// Gives each claim a volume of its own: a folder, which stays as long as the test's.
-async fn bind_claims(host: &Host) -> Result<()> {
-    let claims: Api<PersistentVolumeClaim> = Api::all(host.client.clone());
+async fn bind_claims(cluster: &Cluster) -> Result<()> {
+    let claims: Api<PersistentVolumeClaim> = Api::all(cluster.client.clone());
     for claim in claims.list(&ListParams::default()).await?.items {
         let Some(spec) = claim.spec.as_ref().filter(|spec| spec.volume_name.is_none()) else { continue };
         let (name, namespace) = (claim.name_any(), claim.namespace().unwrap_or_default());
@@ -88,7 +98,7 @@ async fn bind_claims(host: &Host) -> Result<()> {
         let volume = format!("pvc-{}", claim.uid().unwrap_or_default());
         let size = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage").cloned());
         let size = size.map_or(json!("1Gi"), |size| json!(size.0));
-        let path = host.volumes.join(&volume);
+        let path = cluster.dir.join(&volume);
         let object = json!({
             "metadata": {"name": volume},
             "spec": {
@@ -96,14 +106,14 @@ async fn bind_claims(host: &Host) -> Result<()> {
                 "claimRef": {"kind": "PersistentVolumeClaim", "namespace": namespace, "name": name, "uid": claim.uid()},
             },
         });
-        let volumes: Api<PersistentVolume> = Api::all(host.client.clone());
+        let volumes: Api<PersistentVolume> = Api::all(cluster.client.clone());
         match volumes.create(&PostParams::default(), &serde_json::from_value(object)?).await {
             Ok(_) => {}
-            // Another node of this cluster was quicker.
-            Err(kube::Error::Api(status)) if status.code == 409 => continue,
+            // An earlier look got no further.
+            Err(kube::Error::Api(status)) if status.code == 409 => {}
             Err(error) => return Err(error).context("failed to make a volume"),
         }
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(host.client.clone(), &namespace);
+        let claims: Api<PersistentVolumeClaim> = Api::namespaced(cluster.client.clone(), &namespace);
         let bound: Value = json!({"metadata": {"annotations": {BOUND: "yes"}}, "spec": {"volumeName": volume}});
         claims.patch(&name, &PatchParams::default(), &Patch::Merge(bound)).await?;
         let status = json!({"status": {"phase": "Bound"}});

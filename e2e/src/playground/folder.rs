@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 
 /// Files and folders that an earlier playground may have left. Nothing else in its folder is ever removed.
-const OURS: [&str; 14] = [
+const OURS: [&str; 13] = [
     "hub",
     "members",
-    "controllers",
-    "hosts",
+    "faults",
     "kubeconfigs",
     "prometheus",
     "alertmanagers",
@@ -71,25 +70,22 @@ impl Folder {
 
     /// The token with which Alertmanagers tell the controllers of alerts.
     pub(super) fn alert_token(&self) -> PathBuf {
-        self.path.join("controllers").join("alert-token")
+        self.path.join("hub").join("alert-token")
+    }
+
+    /// The file by which tests make a leader die.
+    pub(super) fn fault_file(&self) -> PathBuf {
+        self.path.join("faults").join("fault")
     }
 
     /// Writes a script, `kubectl`, for people: kubectl and its plugin as the hub's administrator.
-    /// The controllers are no pods here, so it also says where one is.
-    pub(super) fn write_kubectl(
-        &self,
-        kubectl: &Path,
-        plugin: &Path,
-        kubeconfig: &Path,
-        controller: &str,
-    ) -> Result<()> {
+    pub(super) fn write_kubectl(&self, kubectl: &Path, plugin: &Path, kubeconfig: &Path) -> Result<()> {
         // The plugin runs kubectl itself.
         let (plugins, programs) = (plugin.parent().unwrap_or(plugin), kubectl.parent().unwrap_or(kubectl));
         let (plugins, programs) = (plugins.display(), programs.display());
         let (kubectl, kubeconfig) = (kubectl.display(), kubeconfig.display());
         let text = format!(
-            "#!/bin/sh\nexport KUBECONFIG='{kubeconfig}' PATH='{plugins}:{programs}':\"$PATH\"\n\
-             export CLUSTERROLLOUT_CONTROLLER=\"${{CLUSTERROLLOUT_CONTROLLER:-{controller}}}\"\nexec '{kubectl}' \"$@\"\n"
+            "#!/bin/sh\nexport KUBECONFIG='{kubeconfig}' PATH='{plugins}:{programs}':\"$PATH\"\nexec '{kubectl}' \"$@\"\n"
         );
         let path = self.path.join("kubectl");
         fs::write(&path, text).with_context(|| format!("failed to write \"{}\"", path.display()))?;

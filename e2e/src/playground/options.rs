@@ -8,9 +8,7 @@ use crds::{GateMode, is_dns_label};
 use serde_json::json;
 
 use crate::assets::Program;
-
-/// The variable by which our programs know of a collector of traces.
-pub(super) const COLLECTOR: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
+use crate::node::Isolation;
 
 /// The parts of a playground, and their settings.
 #[derive(Clone, Debug)]
@@ -48,8 +46,12 @@ pub struct Options {
     pub gates: GateMode,
     /// Address of a collector that controllers, agents and API servers send traces to, as `127.0.0.1:4317`.
     pub collector: Option<String>,
-    /// Further variables of the controllers' environment.
-    pub controller_environment: Vec<(String, String)>,
+    /// Lets a file make the leader die, or set a replica's clock wrong.
+    pub faults: bool,
+    /// Certificates come in Secrets from an authority of the playground, as from cert-manager, and nobody is enrolled.
+    pub issuer: bool,
+    /// The best isolation of pods that is tried.
+    pub isolation: Isolation,
     /// Namespaces, and rules of a Role without verbs: what rollouts may apply in them, in each member.
     pub manifests: Vec<(String, serde_json::Value)>,
     /// Rules of the objects that rollouts may apply in all namespaces, and of kinds that are in none.
@@ -78,7 +80,9 @@ impl Options {
             alert_webhooks: Vec::new(),
             gates: GateMode::TimerOnly,
             collector: None,
-            controller_environment: Vec::new(),
+            faults: false,
+            issuer: false,
+            isolation: Isolation::Root,
             manifests: Vec::new(),
             cluster_manifests: json!([]),
             login: false,
@@ -160,15 +164,25 @@ impl Options {
     /// Has controllers, agents and API servers send traces to the collector at this address.
     #[must_use]
     pub fn with_collector(self, address: &str) -> Self {
-        let told = self.with_controller_variable(COLLECTOR, &format!("http://{address}"));
-        Self { collector: Some(address.to_owned()), ..told }
+        Self { collector: Some(address.to_owned()), ..self }
     }
 
-    /// Adds a variable to the controllers' environment.
+    /// Lets a file make the leader die, or set a replica's clock wrong.
     #[must_use]
-    pub fn with_controller_variable(mut self, key: &str, value: &str) -> Self {
-        self.controller_environment.push((key.to_owned(), value.to_owned()));
-        self
+    pub fn with_faults(self) -> Self {
+        Self { faults: true, ..self }
+    }
+
+    /// Has an authority of the playground make the certificates, as cert-manager would.
+    #[must_use]
+    pub fn with_issuer(self) -> Self {
+        Self { issuer: true, ..self }
+    }
+
+    /// Runs the pods as on a system that allows no better isolation than this.
+    #[must_use]
+    pub fn with_isolation(self, isolation: Isolation) -> Self {
+        Self { isolation, ..self }
     }
 
     /// Lets rollouts apply objects of these kinds in a namespace of each member; `rules` is what the

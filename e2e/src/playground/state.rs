@@ -84,7 +84,7 @@ impl Fleet {
         });
         let controllers = self.controllers.iter().map(|controller| ControllerState {
             id: controller.id.clone(),
-            pid: controller.part.pid(),
+            pid: controller.slot.part.pid(),
             url: controller.url.clone(),
         });
         State {

@@ -240,11 +240,9 @@ async fn retry(playground: &Playground, why: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_44_a_leader_that_dies_over_an_action_leaves_it_to_the_next_and_it_is_applied_once() {
     let folder = TestFolder::new("actions-leader").unwrap();
-    let fault = folder.path().join("fault");
-    let options = Options::new(folder.path().join("playground"), 2, 3)
-        .named(&[EAST, WEST])
-        .with_controller_variable("CLUSTERROLLOUT_FAULT_FILE", fault.to_str().unwrap());
+    let options = Options::new(folder.path().join("playground"), 2, 3).named(&[EAST, WEST]).with_faults();
     let playground = up(options).await;
+    let fault = playground.fault_file();
     apply(&playground, &manifest(V2, 3600)).await;
     until_waiting(&playground, ROLLOUT, "Approval").await;
     // It is decided and not committed.

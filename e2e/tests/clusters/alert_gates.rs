@@ -5,6 +5,7 @@ use crate::common::{V2, V3, apply, checkouts, members_with, rollout, until_descr
 use crds::Phase;
 use e2e::alertmanager::Alertmanager;
 use e2e::harness::TestFolder;
+use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -39,7 +40,10 @@ async fn watch(alertmanager: &Alertmanager) {
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_27_and_29_an_alert_that_fires_takes_the_fleet_back_and_a_silent_watchdog_holds() {
     let folder = TestFolder::new("alert-gates").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 3).named(&MEMBERS).with_alertmanagers(1, &[])).await;
+    // The isolation has no part in this test: it is tried here, which saves a fleet.
+    let options =
+        Options::new(folder.path(), 2, 3).named(&MEMBERS).with_alertmanagers(1, &[]).with_isolation(Isolation::Machine);
+    let playground = up(options).await;
     let alertmanager = &playground.alertmanagers()[0];
     nobody_without_the_token_tells_anything(&playground).await;
     without_a_watchdog_it_holds(&playground, alertmanager).await;

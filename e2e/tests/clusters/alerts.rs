@@ -25,13 +25,14 @@ fn checkout(image: &str, canary: &str) -> String {
 async fn semantics_29_the_leader_killed_between_a_failing_measurement_and_the_rollback_rolls_back_once_and_alerts_once()
 {
     let folder = TestFolder::new("alerts").unwrap();
-    let (fault, receiver) = (folder.path().join("fault"), Receiver::start().await);
+    let receiver = Receiver::start().await;
     let options = Options::new(folder.path().join("playground"), 2, 3)
         .named(&MEMBERS)
         .with_prometheus()
         .with_alertmanagers(2, &[receiver.alerts()])
-        .with_controller_variable("CLUSTERROLLOUT_FAULT_FILE", fault.to_str().unwrap());
+        .with_faults();
     let playground = up(options).await;
+    let fault = playground.fault_file();
     let [first, second] = playground.alertmanagers() else { panic!("there are two Alertmanagers") };
     a_failed_gate_is_told_once(&playground, &receiver, &fault).await;
     one_that_was_away_is_told_when_it_is_back(&playground, &receiver, second).await;

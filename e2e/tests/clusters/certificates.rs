@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 
 use crds::{Enrol, Renew};
 use e2e::assets::{Assets, Program};
+use e2e::node::images::NEXT_TAG;
 use e2e::playground::charts;
 use e2e::progress::Progress;
 use mutual_tls::{Identity, Role, client, new_key, request};
 
-use crate::common::installed::{Installed, MEMBERS, NEXT_TAG, Newcomer, SYSTEM, answer, credentials, next_release};
+use crate::common::installed::{Installed, MEMBERS, Newcomer, SYSTEM, answer, credentials};
 use crate::common::{V1, V2, V3};
 
 /// Members that only renew their certificates, played by the test.
@@ -25,7 +26,7 @@ const LIVES: &str = "certificateSeconds: 20\n      authoritySeconds: 160";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_renewals_two_new_authorities_and_an_upgrade_disturb_no_rollout() {
-    let fleet = Installed::empty("certificates", &MEMBERS, next_release).await;
+    let fleet = Installed::empty("certificates", &MEMBERS).await;
     let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
     let chart = charts::template(
         &assets,

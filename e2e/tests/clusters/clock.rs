@@ -13,10 +13,9 @@ const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 1}], soakSecond
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_39_a_replica_whose_clock_is_off_does_not_lead() {
     let folder = TestFolder::new("clock").unwrap();
-    let (fault, clock) = (folder.path().join("fault"), folder.path().join("fault.clock"));
-    let options = Options::new(folder.path().join("playground"), 2, 3)
-        .with_controller_variable("CLUSTERROLLOUT_FAULT_FILE", fault.to_str().unwrap());
+    let options = Options::new(folder.path().join("playground"), 2, 3).with_faults();
     let playground = up(options).await;
+    let clock = playground.fault_file().with_extension("clock");
     let off = leader(&playground).await;
     write(&clock, &format!("{off} 5000"));
     let second = until_another_leads(&playground, &[&off]).await;

@@ -11,6 +11,7 @@ use std::time::Instant;
 use crds::{KUBECONFIG_KEY, KUBECONFIG_LABEL, MemberCluster, Phase};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::playground::{Options, Playground};
+use e2e::process::resident_kibibytes;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
@@ -35,7 +36,8 @@ async fn two_hosts_share_members_and_one_takes_over_whatever_hangs() {
     until_reachable(&playground, &names).await;
     println!("{} members were heard of after {:.1} s", names.len(), begun.elapsed().as_secs_f64());
     let holders = servers.holders();
-    let shares = HOSTS.map(|host| holders.values().filter(|holder| *holder == host).count());
+    let pods = HOSTS.map(|host| playground.slot(host).unwrap().pod().unwrap());
+    let shares = pods.each_ref().map(|pod| holders.values().filter(|holder| *holder == pod).count());
     println!("shares of the hosts: {shares:?}");
     assert!(shares.iter().all(|share| *share > 0) && shares.iter().sum::<usize>() == names.len(), "{holders:?}");
 
@@ -56,7 +58,7 @@ async fn two_hosts_share_members_and_one_takes_over_whatever_hangs() {
     let killed = Instant::now();
     playground.kill_part(HOSTS[0]).await.unwrap();
     wait_for("the other host to hold all Leases", PATIENCE, || async {
-        let left = servers.holders().values().filter(|holder| *holder != HOSTS[1]).count();
+        let left = servers.holders().values().filter(|holder| **holder != pods[1]).count();
         Ok(if left == 0 { Ok(()) } else { Err(format!("{left} are left")) })
     })
     .await
@@ -74,13 +76,7 @@ async fn two_hosts_share_members_and_one_takes_over_whatever_hangs() {
 
 /// Resident memory of both hosts, in KiB.
 fn memory(playground: &Playground) -> u64 {
-    let of = |host: &str| {
-        let pid = playground.pid(host).unwrap().unwrap();
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        line.split_whitespace().next().unwrap().parse::<u64>().unwrap()
-    };
-    HOSTS.iter().map(|host| of(host)).sum()
+    HOSTS.iter().map(|host| resident_kibibytes(playground.pid(host).unwrap().unwrap()).unwrap()).sum()
 }
 
 async fn join(playground: &Playground, servers: &FakeApiServers, names: &[String]) {

@@ -4,6 +4,7 @@
 use crate::common::{PATIENCE, V1, apply, checkouts, down, rollout, until_described, until_image, until_phase, up};
 use crds::{DeadlineState, Intent, Outcome, Phase, RolloutAssignment};
 use e2e::harness::{TestFolder, wait_for};
+use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
 use kube::Api;
 
@@ -14,7 +15,9 @@ const BAD: &str = "registry.example.com/checkout:never-ready-3";
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_17_a_member_that_is_cut_off_in_mid_wave_returns_by_itself_and_counts_as_failed_afterwards() {
     let folder = TestFolder::new("cut-off").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 1).named(&[CANARY, WEST])).await;
+    // The isolation has no part in this test: it is tried here, which saves a fleet.
+    let options = Options::new(folder.path(), 2, 1).named(&[CANARY, WEST]).with_isolation(Isolation::UserNamespace);
+    let playground = up(options).await;
     let before = checkouts(&playground).await;
     let strategy = "{progressDeadlineSeconds: 15, canary: {steps: [{setWeight: 10}]}}";
     let targets = format!("targetClusters: [{CANARY}, {WEST}]");

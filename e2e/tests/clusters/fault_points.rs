@@ -24,10 +24,9 @@ struct Outcome {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_killed_at_any_stage_changes_neither_decisions_nor_members() {
     let folder = TestFolder::new("faults").unwrap();
-    let fault = folder.path().join("fault");
-    let options = Options::new(folder.path().join("playground"), 3, 3)
-        .with_controller_variable("CLUSTERROLLOUT_FAULT_FILE", fault.to_str().unwrap());
+    let options = Options::new(folder.path().join("playground"), 3, 3).with_faults();
     let playground = up(options).await;
+    let fault = playground.fault_file();
     let undisturbed = run(&playground, 1, None).await;
     assert_eq!(undisturbed.changes, [1, 1, 1]);
     for (number, stage) in (2..).zip(FAULTS) {

@@ -12,7 +12,7 @@ use crate::common::{PATIENCE, V1, V2, V3};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_is_installed_clusters_join_by_one_command_and_get_their_first_rollout() {
-    let fleet = Installed::empty("installation", &MEMBERS, |_| {}).await;
+    let fleet = Installed::empty("installation", &MEMBERS).await;
     let base = repository().join("deploy/hub");
     fleet.hub.kubectl().ok(&["apply", "--server-side", "-k", base.to_str().unwrap()]).await.unwrap();
     fleet.await_controllers().await;

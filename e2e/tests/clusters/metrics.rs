@@ -1,12 +1,10 @@
 //! Prometheus and the simulated traffic of the playground: what a gate can rely on in the tests that follow.
 
-use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{down, meddle, up};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::playground::{Options, Playground, Rule};
-use tokio::process::Command;
 
 const DEADLINE: Duration = Duration::from_mins(1);
 /// Long enough for several scrapes, short enough to forget what was before.
@@ -59,20 +57,18 @@ async fn a_controller_takes_up_sources_without_a_restart_and_asks_them() {
     let metrics = playground.metrics("controller-1").await.unwrap();
     assert!(metrics.contains(closed), "{metrics}");
 
-    let config = folder.path().join("controllers/controller-1/config.yaml");
     let ask = async |source: &str, query: &str| {
-        let mut ask = Command::new(Path::new(env!("CARGO_BIN_EXE_playground")).with_file_name("global-controller"));
-        ask.args(["ask", "--source", source, "--config"]).arg(&config).arg(query);
-        let output = ask.output().await.unwrap();
-        String::from_utf8(output.stdout).unwrap() + &String::from_utf8(output.stderr).unwrap()
+        let exec = ["-n", "rollout-system", "exec", "controller-1", "--", "global-controller"];
+        let ask = ["ask", "--source", source, query];
+        let output = playground.kubectl().run(&[&exec[..], &ask].concat()).await.unwrap();
+        output.stdout + &output.stderr
     };
     assert_eq!(ask("central", "vector(1) / 4").await, "{} 0.25\n");
     assert_eq!(ask("central", "count(http_requests_total) by (code)").await, "{code=\"200\"} 3\n{code=\"500\"} 3\n");
     let refused = ask("central", "rate(").await;
     assert!(refused.contains("source 'central' gave no answer: the query is refused"), "{refused}");
 
-    let text = std::fs::read_to_string(&config).unwrap();
-    std::fs::write(&config, text.replace("name: central", "name: another")).unwrap();
+    playground.configure(|config| config["prometheus"]["sources"][0]["name"] = "another".into()).await.unwrap();
     let another = closed.replace("central", "another");
     wait_for("the controller to take up the other source", DEADLINE, || async {
         let metrics = playground.metrics("controller-1").await?;

@@ -84,7 +84,7 @@ async fn promtool(assets: &Assets, (rules, tests): (&Value, &str), folder: &Path
 
 /// A good rollout and a bad one, and the board about them.
 async fn board(assets: &Assets, playground: &Playground, rendered: &Rendered, folder: &Path) {
-    let targets = [("controller", playground.operations_address("controller-1").unwrap())];
+    let targets = [("controller", playground.slot("controller-1").unwrap().operations())];
     let (dir, logs) = (folder.join("prometheus"), folder.join("prometheus-logs"));
     std::fs::create_dir_all(&logs).unwrap();
     let prometheus =

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crds::{MemberCluster, MemberClusterSpec, Phase};
 use e2e::harness::{TestFolder, wait_for};
+use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
 use kube::Api;
 use kube::api::DynamicObject;
@@ -66,7 +67,9 @@ async fn fill(playground: &Playground) {
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_50_applications_on_the_hub_stand_for_the_clusters() {
     let folder = TestFolder::new("on-hub").unwrap();
-    let playground = up(Options::new(folder.path(), 1, 1).with_hub_member()).await;
+    // The isolation has no part in this test: it is tried here, which saves a fleet.
+    let options = Options::new(folder.path(), 1, 1).with_hub_member().with_isolation(Isolation::Machine);
+    let playground = up(options).await;
     fill(&playground).await;
     let client = playground.hub().client().await.unwrap();
     let api = applications(client.clone(), NAMESPACE);

@@ -1,9 +1,10 @@
 //! The life of an installation by the commands of `docs/operations.md`: real Helm, real kubectl, pods that really run.
 
 use e2e::harness::wait_for;
+use e2e::node::images::NEXT_TAG;
 use serde_json::Value;
 
-use crate::common::installed::{Installed, NEXT_TAG, SYSTEM, next_release};
+use crate::common::installed::{Installed, SYSTEM};
 use crate::common::pages::{Shell, operations};
 use crate::common::{PATIENCE, V1, V2, V3};
 
@@ -77,7 +78,7 @@ async fn a_fleet_outlives_a_stolen_key_and_its_hub_and_keeps_its_past() {
 
 /// A hub with one replica and one member, after their first rollout.
 async fn install(name: &str) -> (Installed, Shell) {
-    let fleet = Installed::empty(name, &[MEMBER], next_release).await;
+    let fleet = Installed::empty(name, &[MEMBER]).await;
     let shell = fleet.shell().await;
     shell.follow("Installation").await;
     shell.follow("A cluster joins").await;

@@ -59,7 +59,7 @@ impl Etcd {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollouts_go_on_when_a_controller_a_member_of_the_etcd_and_all_controllers_end() {
-    let fleet = Installed::empty("etcd", &["prod-us-east"], |_| {}).await;
+    let fleet = Installed::empty("etcd", &["prod-us-east"]).await;
     let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
     let mut etcd = Etcd::start(&assets, fleet.dir());
     let endpoints = format!("store.etcd.endpoints={{{}}}", etcd.endpoints);

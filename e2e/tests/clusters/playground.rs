@@ -4,8 +4,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::common::installed::SYSTEM;
 use crate::common::{down, up_with};
 use e2e::harness::{TestFolder, wait_for};
+use e2e::node::images::NEXT_TAG;
 use e2e::playground::{Action, Options, Playground, State, ask};
 use e2e::progress::Progress;
 use e2e::room;
@@ -35,7 +37,7 @@ async fn parts_come_and_go_and_the_state_follows() {
     }
     let endpoints = "jsonpath={range .items[*]}{.metadata.name}={.spec.connection.endpoint};{end}";
     let endpoints = playground.kubectl().ok(&["get", "mc", "-o", endpoints]).await.unwrap();
-    assert!(endpoints.starts_with("prod-us-east=https://127.0.0.1:") && endpoints.ends_with("prod-us-west=;"));
+    assert!(endpoints.starts_with("prod-us-east=https://127.") && endpoints.ends_with("prod-us-west=;"));
 
     // For people: kubectl without a word about where the hub is, and with the plugin.
     for arguments in [&["get", "mc"][..], &["clusterrollout", "--help"]] {
@@ -71,12 +73,35 @@ async fn parts_come_and_go_and_the_state_follows() {
     playground.start_part("controller-1").await.unwrap();
     assert!(is_alive(read(folder.path()).controllers[0].pid.unwrap()));
 
+    an_upgrade_is_a_new_tag(&playground).await;
+
     let pids: Vec<u32> = playground.part_names().iter().filter_map(|name| playground.pid(name).unwrap()).collect();
     down(playground).await;
     assert!(pids.iter().all(|pid| !is_alive(*pid)));
     assert!(!folder.path().join("state.json").exists());
     let nobody = ask(folder.path(), Action::Start, "controller-1").await.unwrap_err().to_string();
     assert!(nobody.contains("no playground runs"), "{nobody}");
+}
+
+/// The parts are pods: another image replaces them, and the new ones play the same parts.
+async fn an_upgrade_is_a_new_tag(playground: &Playground) {
+    let member = playground.member("prod-us-east").unwrap();
+    for (plane, workload, program, part) in [
+        (playground.hub(), "statefulset/controller", "global-controller", "controller-1"),
+        (member, "daemonset/cluster-agent", "cluster-agent", "prod-us-east/agent"),
+    ] {
+        let before = playground.pid(part).unwrap().unwrap();
+        let image = format!("{program}=registry.example.com/{program}:{NEXT_TAG}");
+        plane.kubectl().ok(&["-n", SYSTEM, "set", "image", workload, &image]).await.unwrap();
+        plane.kubectl().ok(&["-n", SYSTEM, "rollout", "status", workload, "--timeout=110s"]).await.unwrap();
+        assert!(!is_alive(before) && is_alive(playground.pid(part).unwrap().unwrap()), "{part}");
+    }
+    wait_for("the state to name the new processes", DEADLINE, || async {
+        let state = read(playground.dir());
+        Ok(if state == playground.state() { Ok(()) } else { Err(format!("{state:?}")) })
+    })
+    .await
+    .unwrap();
 }
 
 /// The demo as a person runs it: it ends with 0 only if the good image arrived everywhere and the bad ones went back.

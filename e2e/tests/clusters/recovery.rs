@@ -141,7 +141,7 @@ fn ids(playground: &Playground) -> Vec<String> {
 }
 
 fn data(playground: &Playground, controller: &str) -> PathBuf {
-    playground.dir().join("controllers").join(controller).join("data")
+    playground.slot(controller).unwrap().dir.join("data/store")
 }
 
 /// The epoch that the hub keeps.

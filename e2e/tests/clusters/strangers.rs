@@ -18,7 +18,7 @@ const EAGER: &str = "prod-ap-south";
 #[tokio::test(flavor = "multi_thread")]
 async fn each_caller_gets_what_is_meant_for_it_and_a_crowd_keeps_nobody_out() {
     let folder = TestFolder::new("strangers").unwrap();
-    let playground = up(Options::new(folder.path(), 1, 3).named(&[MEMBER])).await;
+    let playground = up(Options::new(folder.path(), 1, 3).named(&[MEMBER]).with_issuer()).await;
     for name in [OTHER, EAGER] {
         let object = format!(
             "{{apiVersion: rollout.example.com/v1alpha1, kind: MemberCluster, metadata: {{name: {name}}}, spec: {{}}}}"

@@ -4,16 +4,19 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::Child;
 use tokio::time::timeout;
 
 use crate::arguments::{Connection, Controller};
-use crate::kubectl::{MISSING, kubectl};
+use crate::kubectl::{MISSING, kubectl, printed};
 
 /// The time that kubectl may take to find a pod and open the port.
 const DEADLINE: Duration = Duration::from_secs(20);
+/// The template by which kubectl prints each pod as its name and whether it is ready.
+const PODS: &str = r#"jsonpath={range .items[*]}{.metadata.name} {.status.containerStatuses[0].ready}{"\n"}{end}"#;
+const WAY_OUT: &str = "name a controller's URL with --controller";
 
 /// The address of a controller, which is there as long as this lives.
 pub(crate) struct ControllerAddress {
@@ -30,12 +33,26 @@ pub(crate) async fn reach(connection: &Connection, controller: &Controller) -> R
     }
 }
 
+/// A controller's pod, a ready one if there is any. It is found by its label, since an overlay may rename the `StatefulSet`.
+async fn pod(connection: &Connection, namespace: &str) -> Result<String> {
+    let mut command = kubectl(connection);
+    command.args(["get", "pods", "--selector=app.kubernetes.io/name=global-controller", "--output", PODS]);
+    let output = timeout(DEADLINE, command.args(["--namespace", namespace]).output()).await;
+    let output = output.with_context(|| format!("the hub lists no pods within {} s: {WAY_OUT}", DEADLINE.as_secs()))?;
+    let output = output.context(MISSING)?;
+    let text = printed(&output).map_err(|words| anyhow!("there is no way to a controller: {words}; {WAY_OUT}"))?;
+    let text = String::from_utf8_lossy(text);
+    let best = text.lines().filter_map(|line| line.split_once(' ')).min_by_key(|(_, ready)| *ready != "true");
+    let (name, _) = best.with_context(|| format!("namespace {namespace} has no pod of a controller: {WAY_OUT}"))?;
+    Ok(name.to_owned())
+}
+
 /// Forwards a port of this machine, any that is free if it is 0.
 pub(crate) async fn forward(connection: &Connection, controller: &Controller, port: u16) -> Result<ControllerAddress> {
     let local = if port == 0 { String::new() } else { port.to_string() };
     let mut command = kubectl(connection);
     command.args(["port-forward", "--address=127.0.0.1", "--namespace", &controller.namespace]);
-    command.arg("statefulset/global-controller").arg(format!("{local}:{}", controller.people_port));
+    command.arg(pod(connection, &controller.namespace).await?).arg(format!("{local}:{}", controller.people_port));
     let mut child =
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context(MISSING)?;
     let output = child.stdout.take().context("kubectl has no output")?;
@@ -49,13 +66,12 @@ pub(crate) async fn forward(connection: &Connection, controller: &Controller, po
         tokio::spawn(async move { tokio::io::copy(&mut lines, &mut tokio::io::sink()).await });
         return Ok(ControllerAddress { url, forward: Some(child) });
     }
-    let way_out = "name a controller's URL with --controller";
     if read.is_err() {
-        bail!("kubectl port-forward found no way to a controller within {} s: {way_out}", DEADLINE.as_secs());
+        bail!("kubectl port-forward found no way to a controller within {} s: {WAY_OUT}", DEADLINE.as_secs());
     }
     let mut words = String::new();
     if let Some(mut errors) = child.stderr.take() {
         let _ = timeout(DEADLINE, errors.read_to_string(&mut words)).await;
     }
-    bail!("there is no way to a controller: {}; {way_out}", words.trim())
+    bail!("there is no way to a controller: {}; {WAY_OUT}", words.trim())
 }

@@ -40,7 +40,8 @@ pub struct Issuing {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Tls {
-    dir: PathBuf,
+    /// The folder; `{id}` stands for the replica.
+    dir: String,
 }
 
 #[derive(Deserialize)]
@@ -64,11 +65,11 @@ fn authority_seconds() -> u64 {
     AUTHORITY_SECONDS
 }
 
-pub(super) fn check(tls: Option<Tls>, enrolment: Option<Section>, problems: &mut Problems) -> Certificates {
+pub(super) fn check(tls: Option<Tls>, enrolment: Option<Section>, id: &str, problems: &mut Problems) -> Certificates {
     let section = match (tls, enrolment) {
         (Some(Tls { dir }), None) => {
-            problems.require(!dir.as_os_str().is_empty(), "tls.dir", || "must be a folder".to_owned());
-            return Certificates::Files(dir);
+            problems.require(!dir.is_empty(), "tls.dir", || "must be a folder".to_owned());
+            return Certificates::Files(dir.replace("{id}", id).into());
         }
         (None, Some(section)) => section,
         (both, _) => {

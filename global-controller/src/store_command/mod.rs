@@ -20,8 +20,8 @@ use crate::certificates::Own;
 use crate::config::Config;
 
 /// The variables by which a pod of the chart names its configuration and itself, so that `kubectl exec` needn't.
-const CONFIG: &str = "CONTROLLER_CONFIG";
-const ID: &str = "CONTROLLER_ID";
+pub(crate) const CONFIG: &str = "CONTROLLER_CONFIG";
+pub(crate) const ID: &str = "CONTROLLER_ID";
 /// The name of a file that stands for standard input or output.
 const STREAM: &str = "-";
 

@@ -19,7 +19,7 @@ data:
       operations: "0.0.0.0:{{ .Values.operations.port }}"
     {{- if .Values.tls.secretSuffix }}
     tls:
-      dir: /etc/global-controller/tls
+      dir: /etc/global-controller/tls/{id}
     {{- else }}
     enrolment:
       certificateSeconds: {{ mul .Values.tls.certificateDays 86400 }}

@@ -165,6 +165,6 @@ spec:
       - name: tls
         secret:
           secretName: {{ $name }}-{{ .Values.tls.secretSuffix }}
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
         {{- end }}
 {{- end }}

@@ -162,10 +162,9 @@ spec:
           mountPath: /etc/global-controller/config
           readOnly: true
         {{- if .Values.tls.secretSuffix }}
-        # Of all replicas' certificates only its own is in the container.
+        # The certificates of all replicas: a kubelet never renews what is mounted by a sub-path.
         - name: tls
           mountPath: /etc/global-controller/tls
-          subPathExpr: $(CONTROLLER_ID)
           readOnly: true
         {{- end }}
         {{- if .Values.prometheus.filesSecretName }}
@@ -185,7 +184,7 @@ spec:
       {{- if .Values.tls.secretSuffix }}
       - name: tls
         projected:
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
           sources:
           {{- range $index := until $replicas }}
           - secret:
@@ -201,19 +200,19 @@ spec:
       - name: etcd
         secret:
           secretName: {{ . }}
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
       {{- end }}
       {{- with .Values.prometheus.filesSecretName }}
       - name: prometheus
         secret:
           secretName: {{ . }}
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
       {{- end }}
       {{- with .Values.alerts.filesSecretName }}
       - name: alerts
         secret:
           secretName: {{ . }}
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
       {{- end }}
   {{- if not .Values.store.etcd.endpoints }}
   volumeClaimTemplates:

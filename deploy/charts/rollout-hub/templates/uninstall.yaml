@@ -91,6 +91,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: {{ $name }}
+        app.kubernetes.io/part-of: rollout
     spec:
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: true

@@ -193,11 +193,11 @@ spec:
       - name: tls
         secret:
           secretName: {{ . }}
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
       {{- end }}
       {{- if $prometheus.filesSecretName }}
       - name: prometheus
         secret:
           secretName: {{ $prometheus.filesSecretName }}
-          defaultMode: 0440
+          defaultMode: 288 # 0440, which YAML 1.2 would not read as octal
       {{- end }}

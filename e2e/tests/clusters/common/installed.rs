@@ -9,7 +9,7 @@ use e2e::assets::{Assets, Program};
 use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{TestFolder, start_cluster, wait_for};
 use e2e::kubectl::Kubectl;
-use e2e::node::{Images, Node, images};
+use e2e::node::{Isolation, Runner, Setup, images};
 use e2e::playground::{OwnPrograms, samples};
 use e2e::progress::Progress;
 use e2e::room::{self, Room};
@@ -23,20 +23,11 @@ pub const SYSTEM: &str = "rollout-system";
 /// Names of two members.
 pub const MEMBERS: [&str; 2] = ["prod-us-east", "prod-us-west"];
 
-/// The tag of a release that differs from the present one by its name alone.
-pub const NEXT_TAG: &str = "next";
-
-/// Lets nodes run the controller of the next release, too.
-pub fn next_release(images: &mut Images) {
-    let (name, archive) = images.iter().find(|(name, _)| name.contains("global-controller")).unwrap();
-    images.extend([(name.replace(env!("CARGO_PKG_VERSION"), NEXT_TAG), archive.clone())]);
-}
-
-/// A hub and members, each with a node that runs pods.
+/// A hub and members, each with a runner for our pods.
 pub struct Installed {
-    /// The nodes of the members, and last that of the hub.
-    nodes: Vec<Node>,
-    images: Images,
+    /// The runners of the members, and last that of the hub.
+    runners: Vec<Runner>,
+    setup: Setup,
     pub hub: ControlPlane,
     pub members: Vec<ControlPlane>,
     pub plugin: Kubectl,
@@ -45,11 +36,13 @@ pub struct Installed {
 }
 
 impl Installed {
-    /// Starts the clusters; nothing of ours is in them yet. `more` changes the images that nodes can run.
-    pub async fn empty(name: &str, members: &[&str], more: impl Fn(&mut Images)) -> Self {
+    /// Starts the clusters; nothing of ours is in them yet.
+    pub async fn empty(name: &str, members: &[&str]) -> Self {
         let folder = TestFolder::new(name).unwrap();
-        let mut images = images::ours(folder.path()).await.unwrap();
-        more(&mut images);
+        let programs = OwnPrograms::ensure(folder.path(), &Progress::stderr()).await.unwrap();
+        let images = images::of(&programs).await.unwrap();
+        let isolation = Isolation::Root.or_next_best(images.values().next().unwrap(), &Progress::stderr()).await;
+        let setup = Setup { images, isolation, logs: folder.path().join("logs"), slots: Vec::new() };
         let room = room::take(1 + members.len()).await;
         let hub = start_cluster(folder.path(), "hub", Role::Bare).await.unwrap();
         let mut planes = Vec::new();
@@ -57,23 +50,22 @@ impl Installed {
             planes.push(start_cluster(folder.path(), name, Role::Member { nodes: 1 }).await.unwrap());
         }
         let members = planes;
-        let mut nodes = Vec::new();
+        let mut runners = Vec::new();
         for plane in members.iter().chain([&hub]) {
-            nodes.push(Node::start(plane, "real", images.clone(), folder.path()).await.unwrap());
+            runners.push(Runner::start(plane, setup.clone()).await.unwrap());
         }
         for member in &members {
             member.kubectl().apply_server_side(&samples::workloads("v1")).await.unwrap();
         }
-        let programs = OwnPrograms::ensure(folder.path(), &Progress::stderr()).await.unwrap();
         let plugin = hub.kubectl().plugin(&programs.plugin);
-        Self { nodes, images, hub, members, plugin, folder, _room: room }
+        Self { runners, setup, hub, members, plugin, folder, _room: room }
     }
 
     /// Loses the hub with all that is on it, and starts an empty one at another address.
     pub async fn replace_hub(&mut self) {
-        self.nodes.pop();
+        self.runners.pop();
         self.hub = start_cluster(self.dir(), "new-hub", Role::Bare).await.unwrap();
-        self.nodes.push(Node::start(&self.hub, "real", self.images.clone(), self.dir()).await.unwrap());
+        self.runners.push(Runner::start(&self.hub, self.setup.clone()).await.unwrap());
         self.plugin = self.hub.kubectl().plugin(&self.programs().await.plugin);
     }
 

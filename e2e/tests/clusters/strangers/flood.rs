@@ -9,6 +9,7 @@ use crds::{AgentInfo, Phase, Register};
 use e2e::harness::wait_for;
 use e2e::pki::MEMBER_ORGANIZATION;
 use e2e::playground::Playground;
+use e2e::process::resident_kibibytes;
 use futures::stream;
 use reqwest::{Body, Client, StatusCode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -34,7 +35,7 @@ pub async fn harms_nobody_else(playground: &Playground) {
     // The one that is flooded leads, so that the most depends on it.
     let leader = playground.leader().await.unwrap();
     let id = leader.id.clone().unwrap();
-    let memory = || resident_mib(playground.pid(&id).unwrap().unwrap());
+    let memory = || resident_kibibytes(playground.pid(&id).unwrap().unwrap()).unwrap() / 1_024;
     let before = memory();
     let (flood, registered) = start(playground, &id).await;
 
@@ -196,10 +197,4 @@ async fn register(client: Client, url: String, counts: Counts) {
 async fn is_reachable(playground: &Playground) -> bool {
     let path = r#"jsonpath={.status.conditions[?(@.type=="Reachable")].status}"#;
     playground.kubectl().ok(&["get", "mc", MEMBER, "-o", path]).await.unwrap() == "True"
-}
-
-fn resident_mib(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1_024
 }

@@ -258,13 +258,8 @@ pub async fn of_people_and_operations(playground: &Playground) {
 
     // One controller asks for a login, whoever it is that comes.
     let (id, url) = playground.controllers().swap_remove(0);
-    let file = playground.dir().join("controllers").join(&id).join("config.yaml");
-    let before = std::fs::read_to_string(&file).unwrap();
-    let mut config: Value = crds::yaml::from_str(&before).unwrap();
-    config["people"]["login"] = json!("Always");
-    config["operations"] = json!({"login": true});
-    let operations_url = format!("http://{}", config["listen"]["operations"].as_str().unwrap());
-    restart(playground, &id, &crds::yaml::to_string(&config).unwrap()).await;
+    let operations_url = format!("http://{}", playground.slot(&id).unwrap().operations());
+    restart(playground, &id, true).await;
 
     let client = Client::new();
     let ask = async |route: &Route<4>, caller: usize, url: &str| {
@@ -286,7 +281,7 @@ pub async fn of_people_and_operations(playground: &Playground) {
         let asked = client.post(format!("{url}/api/v1/alerts")).body(never()).send().await.unwrap();
         assert_eq!(asked.status(), StatusCode::UNAUTHORIZED, "before the body is read");
     }
-    restart(playground, &id, &before).await;
+    restart(playground, &id, false).await;
 }
 
 /// A body that never comes.
@@ -294,9 +289,12 @@ fn never() -> Body {
     Body::wrap_stream(stream::pending::<Result<&str, std::io::Error>>())
 }
 
-async fn restart(playground: &Playground, controller: &str, config: &str) {
+async fn restart(playground: &Playground, controller: &str, with_login: bool) {
+    let change = |config: &mut Value| {
+        config["people"]["login"] = json!(if with_login { "Always" } else { "Exposed" });
+        config["operations"]["login"] = json!(with_login);
+    };
+    playground.configure(change).await.unwrap();
     playground.stop_part(controller).await.unwrap();
-    let file = playground.dir().join("controllers").join(controller).join("config.yaml");
-    std::fs::write(file, config).unwrap();
     playground.start_part(controller).await.unwrap();
 }
