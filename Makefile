@@ -6,7 +6,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 ARGS ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-others pictures verify fix images release bases bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-fleet bench-agent bench-dashboard fuzz deny
+.PHONY: help demo test test-others test-release pictures verify fix images release bases bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-fleet bench-agent bench-dashboard fuzz deny
 
 help: ## This list
 	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -24,6 +24,9 @@ test: ## The whole suite, on real clusters and in a real browser; QUICK=1 leaves
 test-others: ## What CI has no time for: the newest Prometheus and Alertmanager, built from source, Flux, Argo CD, and well-known add-ons
 	FROM_SOURCE=1 $(CARGO) test --workspace --locked --test prometheus --test alertmanager --test addons --test flux --test argo_cd --test collector --test inventories $(ARGS)
 
+test-release: release ## A release, installed by the commands of deploy/README.md, up to a first rollout
+	IMAGES='$(CURDIR)/target/dist' $(CARGO) test --workspace --locked --test from_release -- --nocapture
+
 pictures: ## The dashboard's pictures in the docs, anew
 	@mkdir -p docs/images
 	PICTURES='$(CURDIR)/docs/images' $(CARGO) test --workspace --locked --test clusters -- dashboard past
@@ -33,7 +36,7 @@ pictures: ## The dashboard's pictures in the docs, anew
 verify: ## Format, lints, generated files, purity, sources and licences of crates, a test for each rule; changes nothing
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- --deny warnings
-	$(CARGO) clippy --workspace --test clusters --test addons --test flux --test argo_cd --test collector --test inventories --locked -- --deny warnings
+	$(CARGO) clippy --workspace --test clusters --test addons --test flux --test argo_cd --test collector --test inventories --test from_release --locked -- --deny warnings
 	$(CARGO) build --quiet --locked --workspace --bin crdgen --bin release
 	$(TARGET)/debug/crdgen --check deploy/crds
 	scripts/purity

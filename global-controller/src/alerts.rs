@@ -63,10 +63,15 @@ pub(crate) async fn run(world: Arc<World>, secrets: Secrets, stop: CancellationT
     let (told, _) = watch::channel(Arc::new(AlertBatch::default()));
     let picture = Picture::default();
     let figures = world.metrics.alerts.clone();
-    let teller = Teller { world, secrets, picture, told, listeners: Vec::new(), tasks: JoinSet::new() };
+    let mut teller = Teller { world, secrets, picture, told, listeners: Vec::new(), tasks: JoinSet::new() };
     tokio::select! {
         () = stop.cancelled() => {}
         () = teller.run() => {}
+    }
+    // Only the leader knows how the Alertmanagers are.
+    teller.tasks.shutdown().await;
+    for (listener, _) in &teller.listeners {
+        figures.forget(&listener.server.address);
     }
     figures.set_firing(&[]);
 }
@@ -82,7 +87,7 @@ struct Teller {
 }
 
 impl Teller {
-    async fn run(mut self) {
+    async fn run(&mut self) {
         let mut changes = self.world.pictures.bus.subscribe();
         // What was over for the leader before must not be told as if it lasted.
         self.world.catch_up().await;
@@ -170,3 +175,7 @@ impl Teller {
         self.told.send_replace(Arc::new(told));
     }
 }
+
+#[cfg(test)]
+#[path = "alerts/alerts_test.rs"]
+mod tests;

@@ -281,3 +281,7 @@ mod tests {
         assert!(page.contains(&written), "{written}");
     }
 }
+
+#[cfg(test)]
+#[path = "board/board_test.rs"]
+mod board_test;

@@ -111,3 +111,6 @@ fn load(dir: &std::path::Path, id: &str) -> Result<Credentials, Error> {
     }
     Err(Error::Identity { dir, found: format!("{role:?} '{name}'"), id: id.to_owned() })
 }
+
+#[cfg(test)]
+mod files_test;

@@ -120,3 +120,7 @@ async fn read(world: &World) -> Result<Survey, ReadError> {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "consistency/consistency_test.rs"]
+mod tests;

@@ -70,3 +70,7 @@ fn refused(name: &str, error: kube::Error) -> Result<bool> {
         error => bail!(error),
     }
 }
+
+#[cfg(test)]
+#[path = "definitions_test.rs"]
+mod definitions_test;

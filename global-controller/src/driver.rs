@@ -191,7 +191,7 @@ impl<'a> Driver<'a> {
         };
         if let Some(proof) = loss {
             // Whether it was written shows in the mirror; if not, the next look tries again.
-            let _ = went_back::record(self.world, proof).await;
+            let _ = went_back::record(self.world, self.fence, proof).await;
             return Turn::Done;
         }
         if !self.is_ours(uid) {
@@ -267,7 +267,8 @@ impl<'a> Driver<'a> {
         let status = object.status.as_ref()?;
         let loss = Loss::of(status, self.world.pictures.mirror().rollout(uid).map(|stored| &stored.state.header))?;
         let look = self.world.pictures.look(uid, members);
-        if is_recovering(&look.state, &look.inputs) {
+        // While the hub is rewound nothing is adopted, so each new epoch would find the same loss again.
+        if look.inputs.hub.rewound.is_some() || is_recovering(&look.state, &look.inputs) {
             return None;
         }
         let revision = i64::try_from(self.world.pictures.mirror().revision).unwrap_or(i64::MAX);
@@ -327,3 +328,5 @@ fn instant(at: Millis, now: Millis) -> Instant {
 #[cfg(test)]
 #[path = "driver/driver_test.rs"]
 mod tests;
+#[cfg(test)]
+mod turn_test;

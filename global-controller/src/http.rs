@@ -32,3 +32,18 @@ fn uid_of(pictures: &Pictures, name: &str) -> Result<String, ErrorAnswer> {
     let uid = pictures.hub().rollout(name).and_then(|object| object.metadata.uid.clone());
     uid.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no rollout '{name}'")))
 }
+
+#[cfg(test)]
+mod agents_test;
+#[cfg(test)]
+mod operations_test;
+#[cfg(test)]
+mod people_test;
+#[cfg(test)]
+mod reports_test;
+#[cfg(test)]
+mod test_calls;
+#[cfg(test)]
+mod test_users;
+#[cfg(test)]
+mod uploads_test;

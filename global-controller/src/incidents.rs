@@ -1,7 +1,7 @@
 //! Objects of the hub that can't be read, or that make the controller panic. Each is a matter of that object alone: it is
 //! named in an Event, a metric and an alert, with what to do about it, and all others go on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -118,6 +118,18 @@ impl Incidents {
         if self.lock().remove(&object).is_some() {
             self.unreadable.remove(&object);
         }
+    }
+
+    /// Notes that unreadable objects which a list lacks are gone: no watch tells of that any more. A panic may be about
+    /// a rollout that only the store has, so it stays.
+    pub fn end_unlisted<K: Resource<DynamicType = ()>>(&self, listed: &BTreeSet<String>) {
+        self.lock().retain(|object, incident| {
+            let stays = incident.panics || object.kind != K::kind(&()) || listed.contains(&object.name);
+            if !stays {
+                self.unreadable.remove(object);
+            }
+            stays
+        });
     }
 
     /// Notes that the controller has done its work for a rollout without a panic.

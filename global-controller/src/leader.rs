@@ -85,3 +85,7 @@ fn start(tasks: &mut JoinSet<()>, world: &Arc<World>, tools: &Tools, fence: Fenc
     tasks.spawn(publish::run(Arc::clone(world), tools.hub.clone(), term.clone()));
     tasks.spawn(alerts::run(Arc::clone(world), tools.secrets.clone(), term.clone()));
 }
+
+#[cfg(test)]
+#[path = "leader_test.rs"]
+mod leader_test;

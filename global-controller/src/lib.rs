@@ -55,6 +55,10 @@ pub mod store_command;
 #[doc(hidden)]
 pub mod strangers;
 #[cfg(test)]
+mod test_hub;
+#[cfg(test)]
+mod test_scene;
+#[cfg(test)]
 mod test_story;
 #[cfg(test)]
 mod test_world;

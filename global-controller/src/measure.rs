@@ -22,6 +22,8 @@ mod questions;
 mod rounds;
 mod source;
 mod sources;
+#[cfg(test)]
+mod test_gate;
 
 pub use figures::Figures;
 pub(crate) use inquiries::Inquiries;

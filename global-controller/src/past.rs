@@ -128,3 +128,6 @@ fn payload_lines(payload: &Payload) -> Vec<String> {
     };
     lines.into_iter().take(MAX_PAYLOAD_LINES).collect()
 }
+
+#[cfg(test)]
+mod past_test;

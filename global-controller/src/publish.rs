@@ -9,7 +9,7 @@ mod rollouts;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -106,16 +106,17 @@ impl Publisher<'_> {
 
     fn concerned(&self, lane: Lane, dirty: Dirty, resync: bool, now: Instant) -> BTreeSet<Object> {
         let Dirty { everything, rollouts, assignments: _, members, workloads: _, claims, alerts: _, leader } = dirty;
-        let claimants = self.world.pictures.rollouts_on(&claims);
-        let hub = self.world.pictures.hub();
         let all = everything || resync || leader;
         let due = self.retries.iter().filter(|(_, (at, _))| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<Object> = due.collect();
         if lane == Lane::Members {
+            let hub = self.world.pictures.hub();
             let members = if all { hub.members().map(|(name, _)| name.clone()).collect() } else { members };
             objects.extend(members.into_iter().map(Object::Member));
             return objects;
         }
+        let claimants = self.world.pictures.rollouts_on(&claims);
+        let hub = self.world.pictures.hub();
         // Whether a member is heard shows in every rollout that has it.
         if all || !members.is_empty() {
             objects.extend(hub.uids().cloned().map(Object::Rollout));
@@ -130,8 +131,9 @@ impl Publisher<'_> {
     }
 
     async fn publish(&mut self, objects: BTreeSet<Object>) {
-        let facts = self.world.pictures.member_facts();
-        let (world, client, facts) = (self.world, &self.client, &facts);
+        let (world, client) = (self.world, &self.client);
+        // Only rollouts need them.
+        let facts = &LazyLock::new(|| world.pictures.member_facts());
         let writes = objects.into_iter().map(|object| async move {
             let started = std::time::Instant::now();
             let write = async {
@@ -169,3 +171,6 @@ impl Publisher<'_> {
 #[cfg(test)]
 #[path = "publish/publish_test.rs"]
 mod tests;
+
+#[cfg(test)]
+mod publisher_test;

@@ -66,3 +66,7 @@ fn take(world: &World, before: &Config, now: &Config) {
         );
     }
 }
+
+#[cfg(test)]
+#[path = "reload_test.rs"]
+mod tests;

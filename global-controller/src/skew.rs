@@ -108,3 +108,7 @@ mod tests {
         assert_eq!(median(&[5_000], 1), Some(0));
     }
 }
+
+#[cfg(test)]
+#[path = "skew_test.rs"]
+mod skew_test;

@@ -161,3 +161,7 @@ mod tests {
         assert!(!are_pods("c", &[replica("c-0", 1, "c-0.peers"), replica("c-1", 2, "c-1.elsewhere")]));
     }
 }
+
+#[cfg(test)]
+#[path = "stateful_set_test.rs"]
+mod stateful_set_test;

@@ -1,20 +1,13 @@
-//! A test's world, which all tasks share, over a store of one replica that leads; the routes of agents; and a hub that
-//! only notes what it is asked.
+//! A test's world, which all tasks share, over a store of one replica that leads, and the routes of agents.
 
 #![allow(clippy::unwrap_used)]
 
-use std::convert::Infallible;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use axum::http::{Request, Response, StatusCode};
 use axum::{Extension, Router};
 use federated_store::{Change, Op, TxnOutcome};
-use http_body_util::BodyExt as _;
-use kube::Client;
-use kube::client::Body;
 use mutual_tls::{Peer, Role};
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::config::Settings;
@@ -69,44 +62,28 @@ pub(crate) async fn write(world: &World, then: Vec<Op>) {
     world.pictures.await_mirror(revision).await;
 }
 
-/// A hub that notes requests and gives each the same answer.
-#[derive(Clone)]
-pub(crate) struct NotingHub {
-    /// The code of its answers.
-    pub code: StatusCode,
-    /// A part of the paths whose requests are never answered.
-    pub hangs_at: Option<&'static str>,
-    asked: Arc<Mutex<Vec<(String, Value)>>>,
+/// A world with nothing in it, whose mirror follows the store.
+pub(crate) async fn mirrored(folder: &Path) -> Arc<World> {
+    let world = open(folder).await;
+    tokio::spawn(crate::mirror::follow(Arc::clone(&world), tokio_util::sync::CancellationToken::new()));
+    world.catch_up().await;
+    world
 }
 
-impl NotingHub {
-    pub fn new(code: StatusCode) -> Self {
-        Self { code, hangs_at: None, asked: Arc::default() }
-    }
+/// Serves these routes by plain HTTP until the test ends, and answers their URL.
+pub(crate) async fn serve(routes: Router) -> String {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    url
+}
 
-    pub fn client(&self) -> Client {
-        let hub = self.clone();
-        let service = tower::service_fn(move |request: Request<Body>| {
-            let hub = hub.clone();
-            async move {
-                let line = format!("{} {}", request.method(), request.uri().path());
-                let body = request.into_body().collect().await.unwrap().to_bytes();
-                let hangs = hub.hangs_at.is_some_and(|part| line.contains(part));
-                hub.asked.lock().unwrap().push((line, serde_json::from_slice(&body).unwrap_or_default()));
-                if hangs {
-                    std::future::pending::<()>().await;
-                }
-                let reason = hub.code.canonical_reason().unwrap_or_default().replace(' ', "");
-                let text = json!({"kind": "Status", "status": "Failure", "code": hub.code.as_u16(), "reason": reason});
-                let response = Response::builder().status(hub.code).body(Body::from(text.to_string().into_bytes()));
-                Ok::<_, Infallible>(response.unwrap())
-            }
-        });
-        Client::new(service, "default")
-    }
-
-    /// The requests since the last call, each as method and path, with its body.
-    pub fn take(&self) -> Vec<(String, Value)> {
-        std::mem::take(&mut self.asked.lock().unwrap())
+/// Waits until a condition holds, a minute at most.
+pub(crate) async fn until(awaited: &str, mut holds: impl FnMut() -> bool) {
+    let began = std::time::Instant::now();
+    while !holds() {
+        assert!(began.elapsed().as_secs() < 60, "waited in vain for {awaited}");
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
 }

@@ -87,7 +87,8 @@ async fn free(rollouts: &Api<ClusterScopeRollout>, found: &PartialObjectMeta<Clu
             Ok(_) => return Ok(true),
             Err(kube::Error::Api(status)) if status.code == 404 => return Ok(false),
             Err(kube::Error::Api(status)) if status.code == 409 => {
-                metadata = rollouts.get_metadata(&name).await?.metadata;
+                let Some(changed) = rollouts.get_metadata_opt(&name).await? else { return Ok(false) };
+                metadata = changed.metadata;
             }
             Err(error) => return Err(error).with_context(|| format!("failed to free rollout {name}")),
         }
@@ -120,3 +121,7 @@ mod tests {
         assert_eq!(without_ours(&ObjectMeta::default()), None);
     }
 }
+
+#[cfg(test)]
+#[path = "uninstall_command_test.rs"]
+mod uninstall_command_test;

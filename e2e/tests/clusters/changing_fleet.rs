@@ -122,11 +122,12 @@ async fn a_payload_that_comes_in_mid_rollback_waits_for_its_end(playground: &Pla
 
 /// Its object has no other home than the hub, so the members are asked, and the controllers.
 async fn nothing_goes_forward_while_the_hub_is_away(playground: &Playground) {
-    let strategy = "{maxConcurrency: 6, canary: {steps: [{setWeight: 10, pause: 35}], soakSeconds: 0}}";
+    let strategy = "{maxConcurrency: 6, canary: {steps: [{setWeight: 10, pause: 40}], soakSeconds: 0}}";
     apply(playground, &manifest(V4, strategy)).await;
     until_waiting(playground, ROLLOUT, "Pause").await;
     let stopped = Instant::now();
-    playground.stop_part("hub/apiserver").await.unwrap();
+    // One that is asked to end goes on serving its watches for a while.
+    playground.kill_part("hub/apiserver").await.unwrap();
     let deadline = OUTAGE + PATIENCE;
     wait_for("the controllers to say that the hub is silent", deadline, || async {
         let said = told(playground, ROLLOUT).await?;

@@ -15,7 +15,7 @@ async fn a_hub_is_installed_clusters_join_by_one_command_and_get_their_first_rol
     let fleet = Installed::empty("installation", &MEMBERS).await;
     let base = repository().join("deploy/hub");
     fleet.hub.kubectl().ok(&["apply", "--server-side", "-k", base.to_str().unwrap()]).await.unwrap();
-    fleet.await_controllers().await;
+    // At once, as the guide has it: no controller runs yet.
     fleet.enroll(&fleet.members[0], &[]).await;
     // As where no machine reaches both clusters.
     let printed = fleet.plugin.ok(&["enroll", MEMBERS[1], "--label", "env=prod"]).await.unwrap();

@@ -104,11 +104,9 @@ async fn semantics_27_what_is_no_answer_neither_passes_nor_fails_is_named_and_ov
     let playground = up(Options::new(folder.path(), 2, 1).with_prometheus()).await;
     let real = playground.prometheus().unwrap().url().to_owned();
     let (proxy, url) = Proxy::start(&real).await;
-    let config = folder.path().join("controllers/controller-1/config.yaml");
-    let text = std::fs::read_to_string(&config).unwrap();
     // A hanging server is to be given up soon; and no attempt is repeated, which would only take longer.
-    let impatient = format!("address: {url}\n    timeoutSeconds: 2\n    retries: 0");
-    std::fs::write(&config, text.replace(&format!("address: {real}"), &impatient)).unwrap();
+    let impatient = serde_json::json!([{"name": "central", "address": url, "timeoutSeconds": 2, "retries": 0}]);
+    playground.configure(|config| config["prometheus"]["sources"] = impatient).await.unwrap();
 
     apply(&playground, &checkout(NEVER_ENOUGH)).await;
     until_found(&playground, None, "100% of ").await;

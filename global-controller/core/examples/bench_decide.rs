@@ -1,15 +1,18 @@
-//! The cost of decisions by the size of the fleet: of one report in the middle of a wave, and of a whole wave.
+//! The cost of decisions by the size of the fleet: of one report, and of each part of a run.
+//!
+//! Half of the fleet is updated, a quarter of them at a time, and each answer of an agent gets a decision of its own. The last
+//! member of the wave fails, and all go back.
 
 #![allow(clippy::expect_used)]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, Outcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
-    Claims, Decider, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, News, Reachability,
-    RolloutState, Samples, lint, validate,
+    Claims, Command, Decider, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, News,
+    Reachability, RolloutState, Samples, Stage, lint, validate,
 };
 
 const SPEC: &str = r#"{
@@ -18,9 +21,13 @@ const SPEC: &str = r#"{
     "spec": {
         "clusterSelector": {"matchLabels": {"env": "prod"}},
         "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
-        "rolloutStrategy": {"maxConcurrency": "100%", "canary": {"steps": [{"setWeight": 50}]}}
+        "rolloutStrategy": {"maxConcurrency": "25%", "canary": {"steps": [{"setWeight": 50}]}}
     }
 }"#;
+
+/// The parts of a run: claims are taken, the wave, the rollback, and agents are told that it is over.
+const PARTS: [&str; 4] = ["start", "wave", "way back", "end"];
+const SIZES: [usize; 3] = [100, 1_000, 10_000];
 
 struct Fleet {
     state: RolloutState,
@@ -29,8 +36,10 @@ struct Fleet {
     /// Members whose reports came since the decision before.
     reported: BTreeSet<String>,
     revision: i64,
-    spent: Duration,
-    decisions: u32,
+    /// Members that have an assignment to answer.
+    told: VecDeque<String>,
+    /// The time of each decision, by the part of the run.
+    spent: [Vec<Duration>; 4],
 }
 
 impl Fleet {
@@ -66,77 +75,77 @@ impl Fleet {
             decider: Decider::default(),
             reported: BTreeSet::new(),
             revision: 0,
-            spent: Duration::ZERO,
-            decisions: 0,
+            told: VecDeque::new(),
+            spent: Default::default(),
         }
     }
 
-    /// Decides once and commits; false when nothing was left to do.
+    /// Decides once and commits; true if there is more to do.
     fn decide(&mut self) -> bool {
-        self.inputs.now += 10;
+        self.inputs.now += 1;
         let news = News::Reports(std::mem::take(&mut self.reported));
+        let part = match self.state.run().map(|run| &run.stage) {
+            None => 0,
+            Some(Stage::Updating) => 1,
+            Some(Stage::RollingBack) => 2,
+            Some(_) => 3,
+        };
         let started = Instant::now();
         let decision = self.decider.decide(&self.state, &self.inputs, news);
-        self.spent += started.elapsed();
-        self.decisions += 1;
+        self.spent[part].push(started.elapsed());
         self.revision += 1;
-        let changed = decision.more || !decision.commands.is_empty() || !decision.changed_members.is_empty();
+        self.inputs.follow("checkout", &decision.commands, Fence { epoch: 1, generation: self.revision });
+        for command in decision.commands {
+            if let Command::Assign { member, .. } = command {
+                self.told.push_back(member);
+            }
+        }
         self.state = decision.state;
-        let fence = Fence { epoch: 1, generation: self.revision };
-        self.inputs.follow("checkout", &decision.commands, fence);
-        changed
+        decision.more
     }
 
-    fn obey(&mut self, member: &str) {
-        let spec = &self.inputs.assignments[member].spec;
-        let applies = spec.intent == Intent::Apply;
-        let images = if applies { spec.images().clone() } else { [("app".into(), "v1".into())].into() };
-        let workload = WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() };
-        let status = RolloutAssignmentStatus {
-            fence: spec.fence,
-            outcome: if applies { Outcome::Healthy } else { Outcome::Observed },
-            workload: Some(workload),
-            ..RolloutAssignmentStatus::default()
+    fn obey(&mut self, member: String) {
+        let spec = &self.inputs.assignments[&member].spec;
+        let (images, outcome) = match spec.intent {
+            Intent::Observe => ([("app".into(), "v1".into())].into(), Outcome::Observed),
+            Intent::Apply if self.told.is_empty() => (spec.images().clone(), Outcome::Reverted),
+            _ => (spec.images().clone(), Outcome::Healthy),
         };
-        self.inputs.reports.insert(member.to_owned(), status);
-        self.reported.insert(member.to_owned());
+        let workload =
+            Some(WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() });
+        let status =
+            RolloutAssignmentStatus { fence: spec.fence, outcome, workload, ..RolloutAssignmentStatus::default() };
+        self.inputs.reports.insert(member.clone(), status);
+        self.reported.insert(member);
     }
 
-    fn rest(&mut self) {
+    /// The time of the median decision in the wave, then that of each part.
+    fn run(mut self) -> Vec<Duration> {
         while self.decide() {}
+        while self.state.run().is_some_and(|run| !run.is_over()) {
+            let member = self.told.pop_front().expect("a run that is not over waits for somebody");
+            self.obey(member);
+            while self.decide() {}
+        }
+        assert_eq!(self.state.run().map(|run| &run.stage), Some(&Stage::RolledBack));
+        assert!(self.spent[2].len() >= self.inputs.members.len() / 2, "the whole wave has gone back");
+        assert_eq!(lint(&self.state, &self.inputs), [""; 0]);
+        let report = median(self.spent[1].clone());
+        [report].into_iter().chain(self.spent.iter().map(|part| part.iter().sum())).collect()
     }
 }
 
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort_unstable();
+    times[times.len() / 2]
+}
+
 fn main() {
-    for members in [100, 1_000, 10_000] {
-        let mut fleet = Fleet::new(members);
-        fleet.rest();
-        let begun: Vec<String> = fleet.inputs.assignments.keys().cloned().collect();
-        for name in &begun {
-            fleet.obey(name);
-        }
-        fleet.rest();
-        let (mut spent, mut reports) = (Duration::ZERO, 0);
-        for name in begun.iter().take(20) {
-            fleet.obey(name);
-            fleet.spent = Duration::ZERO;
-            fleet.decide();
-            spent += fleet.spent;
-            reports += 1;
-        }
-        let report = spent / reports;
-        let started = Instant::now();
-        assert_eq!(lint(&fleet.state, &fleet.inputs), [""; 0]);
-        let check = started.elapsed();
-        (fleet.spent, fleet.decisions) = (Duration::ZERO, 0);
-        for name in &begun {
-            fleet.obey(name);
-        }
-        fleet.rest();
-        println!(
-            "{members:>6} members: {report:>8.1?} a report, and {check:>8.1?} to check the state; \
-             {:>8.1?} for the rest of the wave, in {} decisions",
-            fleet.spent, fleet.decisions
-        );
+    let [start, wave, back, end] = PARTS;
+    println!("{:>8} {:>10} {start:>10} {wave:>10} {back:>10} {end:>10}", "members", "a report");
+    for members in SIZES {
+        let runs: Vec<_> = (0..SIZES[2] / members).map(|_| Fleet::new(members).run()).collect();
+        let cell = |column: usize| format!("{:>10.1?}", median(runs.iter().map(|run| run[column]).collect()));
+        println!("{members:>8} {}", (0..=PARTS.len()).map(cell).collect::<Vec<_>>().join(" "));
     }
 }

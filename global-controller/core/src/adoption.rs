@@ -21,7 +21,7 @@ use crate::plan::order;
 use crate::waves::{current_weight, raise_limits, wave_end};
 use crate::{
     Campaign, Header, Hold, Inputs, MemberRecord, MemberStage, Payload, Recovery, Rollout, RolloutState, Run, Stage,
-    state,
+    Strategy, state,
 };
 
 /// True if records are to be adopted before anything else: they are of an earlier epoch, or a member tells of a later
@@ -189,22 +189,16 @@ impl Sources<'_> {
         let content = self.payload(revision, stored)?;
         let (rollout, status) = (self.rollout, &self.recovery.status);
         let told = status.run == number;
-        let steps = rollout.map(|rollout| rollout.steps.clone()).unwrap_or_default();
-        let step = if stage == Stage::Succeeded { steps.len() } else { step.min(steps.len()) };
+        let strategy = rollout.map(Strategy::of).unwrap_or_default();
+        let step = if stage == Stage::Succeeded { strategy.steps.len() } else { step.min(strategy.steps.len()) };
         let time = |time: &Option<_>| time.as_ref().filter(|_| told).map_or(self.inputs.now, millis_from_time);
         let new = Run::new(number, Payload { revision: revision.clone(), content }, time(&status.started_at));
         let mut run = Run {
             step,
             stage,
-            steps,
-            soak_seconds: rollout.map_or(0, |rollout| rollout.soak_seconds),
-            max_concurrency: rollout.map_or(new.max_concurrency, |rollout| rollout.max_concurrency),
-            failure_rules: rollout.map_or(new.failure_rules, |rollout| rollout.failures),
+            strategy,
             failures: if told { usize::try_from(status.counts.failed).unwrap_or(0) } else { 0 },
             changed_members: true,
-            paused: rollout.is_some_and(|rollout| rollout.paused),
-            on_drift: rollout.map_or(new.on_drift, |rollout| rollout.on_drift),
-            on_conflict: rollout.map_or(new.on_conflict, |rollout| rollout.on_conflict),
             ..new
         };
         run.finished_at = run.is_over().then(|| time(&status.finished_at));

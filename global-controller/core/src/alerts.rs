@@ -289,7 +289,7 @@ pub(crate) fn facts(
         add(Fact::of(AlertKind::MembersUnreachable, current), silent.message(name));
     }
     // As long as the step does, and not only while the latest measurements let it: what is measured comes and goes.
-    if let Some(run) = current.filter(|run| run.stage == Stage::AwaitingApproval && !run.paused) {
+    if let Some(run) = current.filter(|run| run.stage == Stage::AwaitingApproval && !run.strategy.paused) {
         let members = picture.tally(Which::Latest).map_or(0, |tally| tally.assigned);
         let fact = Fact { step: Some(run.step_number()), ..Fact::of(AlertKind::ApprovalWaiting, current) };
         add(fact, WaitingOn::approval(run, members).message(name));
@@ -330,10 +330,10 @@ pub(crate) fn facts_of_run(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Fa
     };
     // Once the members are back nobody has to get up for it.
     let gate =
-        (run.refused_by == RefusedBy::Gate && stage != Some(AlertKind::RolledBack)).then_some(AlertKind::GateFailed);
+        (run.refusal.by == RefusedBy::Gate && stage != Some(AlertKind::RolledBack)).then_some(AlertKind::GateFailed);
     let text = format!(
         "{}. Not rolled out again: {}",
-        run.refusal().trim_end_matches('.'),
+        run.refusal_worded().trim_end_matches('.'),
         PayloadWords::of(&run.revision, &run.payload).what
     );
     stage.into_iter().chain(gate).map(|kind| (Fact::of(kind, Some(run)), text.clone())).collect()
@@ -356,7 +356,7 @@ fn silent(picture: &Picture<'_>, run: &Run, waiting: Option<&WaitingOn>) -> Opti
     if let Some(waiting @ WaitingOn::MemberUnreachable { .. }) = waiting {
         return Some(waiting.clone());
     }
-    let allowed = run.unreachable_limit;
+    let allowed = run.limits.unreachable;
     let exceeded = run.goes_forward() && picture.count(Place::SilentAssigned) > allowed;
     exceeded
         .then(|| WaitingOn::MemberUnreachable { members: picture.names(Which::Latest, Place::SilentAssigned), allowed })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{OnDrift, Revision};
 
 use crate::waves::raise_limits;
-use crate::{Campaign, Payload, RolloutState, Run, Stage};
+use crate::{Campaign, OnConflict, Payload, RolloutState, Run, Stage, Strategy};
 
 /// The catch-up that goes on, or one that might begin, as long as the latest run was given up and what it would bring
 /// may be delivered.
@@ -27,16 +27,11 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
     let payload = Payload { revision: revision.clone(), content };
     Some(Run {
         finished_at: succeeded.finished_at,
-        step: latest.steps.len(),
+        step: latest.strategy.steps.len(),
         stage: Stage::Succeeded,
-        steps: latest.steps.clone(),
-        soak_seconds: latest.soak_seconds,
-        max_concurrency: latest.max_concurrency,
-        failure_rules: latest.failure_rules,
-        paused: latest.paused,
         changed_members: true,
         // The rollout stands as its latest run has left it: drift is only reported, once a member has arrived (22).
-        on_drift: OnDrift::Report,
+        strategy: Strategy { on_drift: OnDrift::Report, on_conflict: OnConflict::Refuse, ..latest.strategy.clone() },
         ..Run::new(succeeded.number, payload, succeeded.started_at)
     })
 }

@@ -410,15 +410,15 @@ pub(crate) struct OpenGate<'a> {
 impl<'a> OpenGate<'a> {
     /// The open gate of a run; none between pauses, and where no metric is measured.
     pub fn of(run: &'a Run) -> Option<Self> {
-        let gate = run.gate.as_ref()?;
+        let gate = run.gating.gate.as_ref()?;
         let ends_at = match run.stage {
             Stage::Pausing(Clock::Running { ends_at }) | Stage::Soaking(Clock::Running { ends_at }) => Some(ends_at),
             Stage::Pausing(Clock::Stopped { .. }) | Stage::Soaking(Clock::Stopped { .. }) => None,
             // Measuring goes on, and an approval counts only while all passes; without a pause there is no gate.
-            Stage::AwaitingApproval if run.pause_seconds() > 0 => Some(run.gate_ended_at),
+            Stage::AwaitingApproval if run.pause_seconds() > 0 => Some(run.gating.ended_at),
             _ => return None,
         };
-        let id = GateId { run: run.number, step: run.step, began_at: run.gate_began_at };
+        let id = GateId { run: run.number, step: run.step, began_at: run.gating.began_at };
         Some(Self { run, gate, id, ends_at, background: false })
     }
 

@@ -123,7 +123,7 @@ fn close_superseded(history: &mut History, before: Option<&Run>, run: &Run) {
         let refused = before.filter(|before| before.number == past.number && before.is_refused());
         past.outcome = Some(refused.map_or(RunOutcome::Superseded, |_| RunOutcome::Failed));
         past.finished_at = Some(run.started_at);
-        let why = refused.map(|refused| format!("{}; ", refused.refusal())).unwrap_or_default();
+        let why = refused.map(|refused| format!("{}; ", refused.refusal_worded())).unwrap_or_default();
         let reason = format!("{why}run {} to revision {} came before its end", run.number, run.revision);
         past.reason = words::bounded(&reason, MAX_REASON_CHARS);
     }
@@ -131,7 +131,7 @@ fn close_superseded(history: &mut History, before: Option<&Run>, run: &Run) {
 
 /// The outcome of a run; none while it is under way.
 fn outcome_of(run: &Run) -> Option<RunOutcome> {
-    let aborted = |otherwise| if run.aborted_by.is_some() { RunOutcome::Aborted } else { otherwise };
+    let aborted = |otherwise| if run.refusal.aborted_by.is_some() { RunOutcome::Aborted } else { otherwise };
     match run.stage {
         Stage::Succeeded => Some(RunOutcome::Succeeded),
         Stage::RolledBack => Some(aborted(RunOutcome::RolledBack)),
@@ -162,9 +162,9 @@ fn why_ended(state: &RolloutState, latest: &Campaign) -> String {
             let nothing = if run.changed_members || run.failures > 0 { "" } else { "nothing to do: " };
             format!("{nothing}{} healthy{partial}{tolerated}{pending}{skipped}", words::members(runs_it))
         }
-        Stage::RolledBack => run.refusal(),
-        Stage::Failed => format!("{}; not every member went back in time", run.refusal()),
-        Stage::GivenUp => format!("{}; healthy members kept the revision", run.refusal()),
+        Stage::RolledBack => run.refusal_worded(),
+        Stage::Failed => format!("{}; not every member went back in time", run.refusal_worded()),
+        Stage::GivenUp => format!("{}; healthy members kept the revision", run.refusal_worded()),
         _ => String::new(),
     }
 }

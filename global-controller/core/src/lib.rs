@@ -34,6 +34,7 @@ pub mod replay;
 mod returns;
 mod rollout;
 mod roster;
+mod run;
 mod state;
 mod summary;
 mod tally;
@@ -45,7 +46,7 @@ mod words;
 pub use actions::{ActionFacts, ActionLog, HandledAction};
 pub use adoption::is_recovering;
 pub use alerts::{Alert, AlertKind, Alerts, Fact, RaisedAlert, Severity, alerts};
-pub use campaign::{Campaign, Clock, RefusedBy, Run, Stage, WayBack};
+pub use campaign::Campaign;
 pub use claims::{
     Claim, ClaimTable, Claims, Contender, Target, TargetError, catch_up_targets, claim_of, targets, wanted_by_older,
 };
@@ -66,6 +67,7 @@ pub use member::{MemberRecord, MemberStage, Silence, Standing, TouchState};
 pub use plan::{Order, order};
 pub use preview::{Rehearsal, RehearsalOutcome, preview, rehearsals};
 pub use rollout::{FailureRules, OnConflict, Payload, Rollout, Step, Weight, WeightError};
+pub use run::{Clock, Gating, Limits, RefusedBy, Run, RunRefusal, Stage, Strategy, WayBack};
 pub use state::{Header, Hold, RolloutState};
 pub use summary::{ConditionFact, MAX_CLUSTERS_IN_STATUS, Summary, summarize};
 pub use validate::{Concern, Problem, validate};

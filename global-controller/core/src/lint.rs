@@ -87,7 +87,9 @@ fn lint_plan(campaign: &Campaign, broken: &mut Vec<String>) {
 
 fn lint_run(state: &RolloutState, run: &Run, broken: &mut Vec<String>) {
     let stage = &run.stage;
-    require(run.step <= run.steps.len(), broken, || format!("step {} of {}", run.step, run.steps.len()));
+    require(run.step <= run.strategy.steps.len(), broken, || {
+        format!("step {} of {}", run.step, run.strategy.steps.len())
+    });
     require(run.number == state.header.runs_started, broken, || "the run is not the latest started".to_owned());
     require(run.is_over() == run.finished_at.is_some(), broken, || {
         "a run has an end if and only if it is over".to_owned()
@@ -102,8 +104,8 @@ fn lint_run(state: &RolloutState, run: &Run, broken: &mut Vec<String>) {
         Stage::Pausing(_) | Stage::AwaitingApproval => !run.in_last_step(),
         Stage::Soaking(_) | Stage::Succeeded => run.in_last_step(),
     };
-    require(placed, broken, || format!("{stage:?} in step {} of {}", run.step, run.steps.len()));
-    let weights: Vec<Weight> = run.steps.iter().map(|step| step.weight).collect();
+    require(placed, broken, || format!("{stage:?} in step {} of {}", run.step, run.strategy.steps.len()));
+    let weights: Vec<Weight> = run.strategy.steps.iter().map(|step| step.weight).collect();
     require(weights.is_sorted(), broken, || "weights decrease".to_owned());
     // A deletion takes the assignments away again, wherever the run stands.
     let settled = matches!(stage, Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_) | Stage::Succeeded);
@@ -118,8 +120,8 @@ fn lint_run(state: &RolloutState, run: &Run, broken: &mut Vec<String>) {
         format!("a retry of a run that is {stage:?}")
     });
     let held = state.header.hold.is_some();
-    require(!run.goes_forward() || run.failures <= run.failure_limit || is_manual(run) || held, broken, || {
-        format!("{} failed, {} allowed, and the run goes on", run.failures, run.failure_limit)
+    require(!run.goes_forward() || run.failures <= run.limits.failures || is_manual(run) || held, broken, || {
+        format!("{} failed, {} allowed, and the run goes on", run.failures, run.limits.failures)
     });
     if *stage == Stage::Succeeded {
         require(state.header.accepted_revision.as_ref() == Some(&run.revision), broken, || {
@@ -135,9 +137,9 @@ fn lint_left_behind(state: &RolloutState, run: &Run, broken: &mut Vec<String>) {
         matches!(stage, MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. }) || stage.is_given_back()
     };
     let behind: Vec<&String> = state.begun().iter().filter(|name| !updated(state.stage_of(name))).collect();
-    require(behind.len() <= run.unreachable_most + run.caught_up + run.passed_over, broken, || {
+    require(behind.len() <= run.limits.unreachable_most + run.caught_up + run.passed_over, broken, || {
         let stages: Vec<String> = behind.iter().map(|name| format!("{name} is {:?}", state.stage_of(name))).collect();
-        format!("{} after the wave was healthy, {} allowed", words::list(&stages), run.unreachable_most)
+        format!("{} after the wave was healthy, {} allowed", words::list(&stages), run.limits.unreachable_most)
     });
 }
 
@@ -205,22 +207,22 @@ fn objects_of(state: &RolloutState, spec: &RolloutAssignmentSpec) -> Vec<Target>
 
 /// Checks the limits that must hold whenever a member is told to apply.
 fn lint_limits(tally: &Tally, run: &Run, broken: &mut Vec<String>) {
-    require(tally.in_flux <= run.flux_limit, broken, || {
-        format!("{} in flux, {} allowed", tally.in_flux, run.flux_limit)
+    require(tally.in_flux <= run.limits.flux, broken, || {
+        format!("{} in flux, {} allowed", tally.in_flux, run.limits.flux)
     });
     let perhaps_failed = run.failures + tally.in_flux + tally.silent_in_flux;
-    let strict = run.failure_rules.tolerance == FailureTolerance::Strict;
-    require(!strict || perhaps_failed <= run.failure_limit + 1, broken, || {
-        format!("{perhaps_failed} may have failed, {} allowed, and the tolerance is Strict", run.failure_limit)
+    let strict = run.strategy.failure_rules.tolerance == FailureTolerance::Strict;
+    require(!strict || perhaps_failed <= run.limits.failures + 1, broken, || {
+        format!("{perhaps_failed} may have failed, {} allowed, and the tolerance is Strict", run.limits.failures)
     });
     let silent = tally.count(Place::SilentAssigned);
-    require(!run.goes_forward() || silent <= run.unreachable_limit, broken, || {
-        format!("{silent} assigned and silent, {} allowed, and the run goes on", run.unreachable_limit)
+    require(!run.goes_forward() || silent <= run.limits.unreachable, broken, || {
+        format!("{silent} assigned and silent, {} allowed, and the run goes on", run.limits.unreachable)
     });
 }
 
 fn is_manual(run: &Run) -> bool {
-    run.failure_rules.mode == RollbackMode::Manual
+    run.strategy.failure_rules.mode == RollbackMode::Manual
 }
 
 fn lint_members<'a>(

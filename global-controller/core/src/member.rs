@@ -248,13 +248,13 @@ impl MemberStage {
 impl Standing {
     /// The settings of an assignment to apply until the member has arrived.
     pub(crate) fn on_the_way(run: &Run) -> Self {
-        let returns_after = run.failure_rules.returns_after();
-        Self { returns_after, on_drift: OnDrift::Repair, on_conflict: run.on_conflict }
+        let returns_after = run.strategy.failure_rules.returns_after();
+        Self { returns_after, on_drift: OnDrift::Repair, on_conflict: run.strategy.on_conflict }
     }
 
     /// The settings of an assignment to report what is there, and what the API server would say to the revision.
     pub(crate) fn to_observe(run: &Run) -> Self {
-        Self { on_conflict: run.on_conflict, ..Self::default() }
+        Self { on_conflict: run.strategy.on_conflict, ..Self::default() }
     }
 
     /// Writes these settings to an assignment.

@@ -154,17 +154,17 @@ impl Wave {
             weight: current_weight(run).percent(),
             members: *end,
             adds: members.get(*start..*end).unwrap_or_default().to_vec(),
-            max_concurrency: run.flux_limit,
-            max_failures: run.failure_limit,
-            max_unreachable: run.unreachable_limit,
+            max_concurrency: run.limits.flux,
+            max_failures: run.limits.failures,
+            max_unreachable: run.limits.unreachable,
             pause_seconds: run.pause_seconds(),
-            approval: run.steps.get(run.step).and_then(|step| step.approval),
+            approval: run.strategy.steps.get(run.step).and_then(|step| step.approval),
             gate: self.gate(members, inputs),
         }
     }
 
     fn gate(&self, members: &[String], inputs: &Inputs) -> Option<PlannedGate> {
-        let gate = self.run.gate.as_ref().filter(|_| self.run.pause_seconds() > 0)?;
+        let gate = self.run.gating.gate.as_ref().filter(|_| self.run.pause_seconds() > 0)?;
         let rehearsal = self.rehearsal(members, 1, inputs);
         let asks = rehearsal.as_ref().map(|rehearsal| rehearsal.first_asks(inputs.now)).unwrap_or_default();
         let compares = self.end < members.len();
@@ -230,7 +230,7 @@ fn notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &Inputs)
     if waves.len() > 1 && waves.first().is_some_and(|first| first.end == members.len()) {
         notes.push("the first step updates every member at once: there is no canary".to_owned());
     }
-    let measured = waves.iter().any(|wave| wave.run.gate.is_some());
+    let measured = waves.iter().any(|wave| wave.run.gating.gate.is_some());
     if !measured && missing_source(rollout, &inputs.gates).is_none() {
         notes.push(
             match inputs.gates.when_unconfigured {
@@ -254,7 +254,7 @@ fn absent(members: &[String], waves: &[Wave], inputs: &Inputs) -> Vec<String> {
     let (cordoned, others): (Vec<&String>, Vec<&String>) = members.iter().partition(|name| inputs.is_cordoned(name));
     let silent = |name: &&&String| inputs.is_silent(name);
     let silent: Vec<&String> = others.iter().filter(silent).copied().collect();
-    let allowed = waves.last().map_or(0, |wave| wave.run.unreachable_limit);
+    let allowed = waves.last().map_or(0, |wave| wave.run.limits.unreachable);
     let mut notes = Vec::new();
     if !cordoned.is_empty() {
         notes.push(format!("cordoned, so they are owed the revision: {}", words::list(&cordoned)));

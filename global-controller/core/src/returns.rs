@@ -16,6 +16,8 @@ use crate::{Inputs, MemberRecord, MemberStage, Millis, Reachability, RolloutStat
 pub(crate) enum Way {
     /// The member was not told to return.
     Untold,
+    /// The member was not told to return, and is silent: it takes no room on the way.
+    UntoldSilent,
     /// The member is going back, within its deadline.
     Returning,
     /// The member is not back within its deadline.
@@ -29,7 +31,8 @@ pub(crate) enum Way {
 }
 
 impl Way {
-    const ALL: [Self; 6] = [Self::Untold, Self::Returning, Self::Overdue, Self::Owed, Self::Unheard, Self::Returned];
+    const ALL: [Self; 7] =
+        [Self::Untold, Self::UntoldSilent, Self::Returning, Self::Overdue, Self::Owed, Self::Unheard, Self::Returned];
 }
 
 /// Touched members, each in one place: in the plan's order, those outside of the plan after it. Those whose
@@ -98,6 +101,11 @@ impl Returns {
         self.in_place(way).cloned().collect()
     }
 
+    /// The first member in any of these places, from a position on, with its own position.
+    pub fn next_in(&self, ways: &[Way], from: usize) -> Option<(usize, String)> {
+        self.roster.next_in(ways, from)
+    }
+
     /// The number of all members that are touched.
     pub fn total(&self) -> usize {
         Way::ALL.iter().map(|way| self.count(*way)).sum()
@@ -115,7 +123,7 @@ impl Returns {
 }
 
 fn deadline_millis(state: &RolloutState) -> Millis {
-    state.run().map_or(0, |run| run.failure_rules.deadline_millis())
+    state.run().map_or(0, |run| run.strategy.failure_rules.deadline_millis())
 }
 
 fn way(name: &str, stage: MemberStage, deadline_millis: Millis, inputs: &Inputs) -> (Way, Option<Millis>) {
@@ -124,6 +132,7 @@ fn way(name: &str, stage: MemberStage, deadline_millis: Millis, inputs: &Inputs)
         MemberStage::Owed => return (Way::Owed, None),
         // A leader that was not there could not hear of it.
         MemberStage::Returning { since } => since.max(inputs.judging_since),
+        _ if inputs.is_silent(name) => return (Way::UntoldSilent, None),
         _ => return (Way::Untold, None),
     };
     let deadline = since + deadline_millis;

@@ -72,12 +72,10 @@ impl<P: Copy + Ord> Roster<P> {
         self.groups.get(&place).into_iter().flatten().filter_map(|position| self.names.get(*position))
     }
 
-    /// The positions of the members in any of these places, in their order.
-    pub fn positions_in(&self, places: &[P]) -> Vec<usize> {
-        let positions = places.iter().filter_map(|place| self.groups.get(place)).flatten();
-        let mut positions: Vec<usize> = positions.copied().collect();
-        positions.sort_unstable();
-        positions
+    /// The first member in any of these places, from a position on, with its own position.
+    pub fn next_in(&self, places: &[P], from: usize) -> Option<(usize, String)> {
+        let position = *places.iter().filter_map(|place| self.groups.get(place)?.range(from..).next()).min()?;
+        Some((position, self.names.get(position)?.clone()))
     }
 
     /// The time at which the next member will have another place if nothing is heard.
@@ -107,6 +105,7 @@ mod tests {
         assert_eq!((roster.next_due(), roster.due_until(9).collect::<Vec<_>>()), (Some(8), vec![&names[2], &names[1]]));
         roster.set(2, Some('y'), None);
         roster.set(1, None, None);
+        assert_eq!((roster.next_in(&['x', 'y'], 1), roster.next_in(&['x'], 1)), (Some((2, names[2].clone())), None));
         assert_eq!((roster.count('x'), roster.count('y'), roster.next_due()), (1, 1, Some(10)));
     }
 }

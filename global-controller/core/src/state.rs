@@ -150,7 +150,8 @@ impl RolloutState {
 
     /// True if alerts that are told can change what is decided.
     pub fn heeds_alerts(&self) -> bool {
-        let heeds = |run: &Run| run.goes_forward() && run.gate.as_ref().is_some_and(|gate| gate.alerts.is_some());
+        let heeds =
+            |run: &Run| run.goes_forward() && run.gating.gate.as_ref().is_some_and(|gate| gate.alerts.is_some());
         !self.header.deleting && self.run().is_some_and(heeds)
     }
 

@@ -102,7 +102,7 @@ impl View<'_> {
     fn status(&self) -> ClusterScopeRolloutStatus {
         let run = self.state().run();
         let counts = self.counts();
-        let steps = run.map_or(0, |run| run.steps.len() + 1);
+        let steps = run.map_or(0, |run| run.strategy.steps.len() + 1);
         let step = run.map_or(0, |run| run.step + 1);
         ClusterScopeRolloutStatus {
             observed_generation: self.inputs().desired.generation(),
@@ -110,7 +110,7 @@ impl View<'_> {
             phase: Some(self.phase()),
             run: run.map_or(0, |run| run.number),
             step: words::count(step),
-            approval: run.and_then(|run| run.steps.get(run.step)?.approval),
+            approval: run.and_then(|run| run.strategy.steps.get(run.step)?.approval),
             step_summary: run.map_or_else(String::new, |_| format!("{step}/{steps}")),
             weight: run.map_or(0, |run| i32::from(current_weight(run).percent())),
             counts,
@@ -226,7 +226,7 @@ impl View<'_> {
         let rollout = inputs.desired.rollout()?;
         let background = state.run().is_some_and(|run| OpenGate::in_background(run).is_some());
         let gated = background || rollout.soak_seconds > 0 || rollout.steps.iter().any(|step| step.pause_seconds > 0);
-        if inputs.gates.sources.is_empty() && state.run().is_none_or(|run| run.gate.is_none()) {
+        if inputs.gates.sources.is_empty() && state.run().is_none_or(|run| run.gating.gate.is_none()) {
             return gated.then(|| self.unmeasured());
         }
         let judged = Judgement::of(state, inputs);
@@ -257,14 +257,15 @@ impl View<'_> {
     /// first.
     fn last_gate(&self) -> Option<(Option<Verdict>, String, Basis)> {
         let run = self.state().run()?;
-        if run.is_refused() && run.refused_by == RefusedBy::Gate {
+        if run.is_refused() && run.refusal.by == RefusedBy::Gate {
             return Some((
                 Some(Verdict::Fail),
-                run.refused_because.clone(),
-                run.refused_on.clone().unwrap_or_default(),
+                run.refusal.because.clone(),
+                run.refusal.basis.clone().unwrap_or_default(),
             ));
         }
-        (!run.passed_on.is_empty()).then(|| (Some(Verdict::Pass), run.passed_on.clone(), Basis::default()))
+        (!run.gating.passed_on.is_empty())
+            .then(|| (Some(Verdict::Pass), run.gating.passed_on.clone(), Basis::default()))
     }
 
     fn unmeasured(&self) -> GateStatus {

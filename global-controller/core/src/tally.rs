@@ -111,7 +111,7 @@ impl Basis {
             number: run.number,
             is_over: run.is_over(),
             has_succeeded: run.stage == Stage::Succeeded,
-            rules: run.failure_rules,
+            rules: run.strategy.failure_rules,
             judging_since: inputs.judging_since,
         }
     }
@@ -176,8 +176,8 @@ impl Tally {
         self.in_place(place).cloned().collect()
     }
 
-    /// Places in the plan of the members that may have to be asked first what they run.
-    pub fn to_ask(&self) -> Vec<usize> {
+    /// The next member that may have to be asked what it runs, from a position in the plan on, with its own position.
+    pub fn next_to_ask(&self, from: usize) -> Option<(usize, String)> {
         let places = [
             Place::Unasked,
             Place::Missing,
@@ -190,7 +190,7 @@ impl Tally {
             Place::Unheard,
             Place::GoingBack,
         ];
-        self.roster.positions_in(&places)
+        self.roster.next_in(&places, from)
     }
 
     /// The place of a member in the plan, if its wave has begun.
@@ -213,7 +213,7 @@ impl Tally {
         let stops = [Place::Missing, Place::Refused, Place::OwnedByGit, Place::Unhealthy, Place::Overdue, Place::Sick];
         matches!(run.way_back, WayBack::Refused { .. })
             || stops.iter().any(|place| self.count(*place) > 0)
-            || self.count(Place::SilentAssigned) > run.unreachable_limit
+            || self.count(Place::SilentAssigned) > run.limits.unreachable
     }
 
     /// Members that have failed and were told to return, back or not.
@@ -231,13 +231,13 @@ impl Tally {
     /// silent one keeps its place among these, because its report may say that it has failed.
     pub fn room(&self, run: &Run) -> usize {
         let is_first = run.way_back == WayBack::Untried && run.payload.workload().is_none() && run.goes_forward();
-        let limit = if is_first { 1 } else { run.flux_limit };
+        let limit = if is_first { 1 } else { run.limits.flux };
         let room = limit.saturating_sub(self.in_flux);
-        match run.failure_rules.tolerance {
+        match run.strategy.failure_rules.tolerance {
             FailureTolerance::Soft => room,
             FailureTolerance::Strict => {
                 let perhaps_failed = run.failures + self.in_flux + self.silent_in_flux;
-                room.min((run.failure_limit + 1).saturating_sub(perhaps_failed))
+                room.min((run.limits.failures + 1).saturating_sub(perhaps_failed))
             }
         }
     }
@@ -293,7 +293,7 @@ fn place(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> (Plac
     let fails_at = fails_at.filter(|_| outcome != Some(Outcome::WorkloadMissing));
     let failed = fails_at.is_some_and(|at| at <= now);
     let ready_at = record.ready_since.filter(|_| stage.is_in_flux());
-    let ready_at = ready_at.map(|since| since + run.failure_rules.min_ready_millis()).filter(|at| *at > now);
+    let ready_at = ready_at.map(|since| since + run.strategy.failure_rules.min_ready_millis()).filter(|at| *at > now);
     let due = fails_at.filter(|_| !failed).into_iter().chain(ready_at).min();
     let place = match (stage, outcome) {
         (MemberStage::Healthy { .. }, _) => Place::Evident,
@@ -316,7 +316,7 @@ fn place(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> (Plac
 
 fn place_of_given_back(run: &Run, name: &str, stage: MemberStage, inputs: &Inputs) -> (Place, Option<Millis>) {
     let MemberStage::Returning { since } = stage else { return (Place::GivenBack, None) };
-    let deadline = since.max(inputs.judging_since) + run.failure_rules.deadline_millis();
+    let deadline = since.max(inputs.judging_since) + run.strategy.failure_rules.deadline_millis();
     if deadline > inputs.now && !inputs.is_silent(name) {
         (Place::Returning, Some(deadline))
     } else {
@@ -336,7 +336,7 @@ pub(crate) fn return_comes_first(run: &Run, name: &str, record: &MemberRecord, i
     match record.stage {
         _ if record.run == run.number || !record.stage.owes_return() => None,
         MemberStage::Returning { since } if inputs.is_heard(name) => {
-            Some(since.max(inputs.judging_since) + run.failure_rules.deadline_millis())
+            Some(since.max(inputs.judging_since) + run.strategy.failure_rules.deadline_millis())
         }
         _ => Some(Millis::MAX),
     }
@@ -362,7 +362,7 @@ fn fails_at(
         _ if record.awaits_owner && outcome.is_some() => return None,
         MemberStage::Applying { since } => {
             let began = if outcome.is_some() { since } else { since.max(judging_since) };
-            began + run.failure_rules.deadline_millis()
+            began + run.strategy.failure_rules.deadline_millis()
         }
         MemberStage::Unhealthy { since } => since + UNHEALTHY_MILLIS,
         _ => return None,

@@ -338,7 +338,7 @@ pub struct MemberTrouble {
 impl WaitingOn {
     /// The wait of a run's current step for a person, when everything but a person lets it go on.
     pub(crate) fn approval(run: &Run, members: usize) -> Self {
-        let (step, steps) = (run.step_number(), run.steps.len() + 1);
+        let (step, steps) = (run.step_number(), run.strategy.steps.len() + 1);
         Self::Approval { step, steps, members }
     }
 

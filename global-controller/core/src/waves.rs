@@ -6,7 +6,7 @@ use crate::{Run, Weight};
 
 /// Weight of a run's current step; that of the implicit last one is everybody.
 pub(crate) fn current_weight(run: &Run) -> Weight {
-    run.steps.get(run.step).map_or(Weight::FULL, |step| step.weight)
+    run.strategy.steps.get(run.step).map_or(Weight::FULL, |step| step.weight)
 }
 
 /// Members that may be in flux at once while the waves up to `wave_end` are updated: percentages count from
@@ -29,8 +29,8 @@ pub(crate) fn wave_end(weight: Weight, members: usize, before: usize) -> usize {
 
 /// Resolves the limits against the members planned up to `wave_end`. They never fall.
 pub(crate) fn raise_limits(run: &mut Run, wave_end: usize) {
-    run.flux_limit = run.flux_limit.max(flux_limit(run.max_concurrency, wave_end));
-    run.failure_limit = run.failure_limit.max(budget(run.failure_rules.max_failures, wave_end));
-    run.unreachable_limit = run.unreachable_limit.max(budget(run.failure_rules.max_unreachable, wave_end));
-    run.unreachable_most = run.unreachable_most.max(run.unreachable_limit);
+    run.limits.flux = run.limits.flux.max(flux_limit(run.strategy.max_concurrency, wave_end));
+    run.limits.failures = run.limits.failures.max(budget(run.strategy.failure_rules.max_failures, wave_end));
+    run.limits.unreachable = run.limits.unreachable.max(budget(run.strategy.failure_rules.max_unreachable, wave_end));
+    run.limits.unreachable_most = run.limits.unreachable_most.max(run.limits.unreachable);
 }

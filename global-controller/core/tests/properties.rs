@@ -627,9 +627,9 @@ proptest! {
         let cursed = |member: &String| world.agents[member].cursed;
         let touched: Vec<String> = world.agents.keys().filter(|member| told("Apply", member)).cloned().collect();
         let failed = touched.iter().filter(|member| cursed(member)).count();
-        prop_assert!(failed <= run.failure_limit + run.flux_limit, "{failed} touched by {run:?}");
+        prop_assert!(failed <= run.limits.failures + run.limits.flux, "{failed} touched by {run:?}");
         prop_assert!(matches!(run.stage, Stage::Succeeded | Stage::RolledBack), "{:?}", world.waiting_on());
-        prop_assert!(run.stage == Stage::RolledBack || failed <= run.failure_limit);
+        prop_assert!(run.stage == Stage::RolledBack || failed <= run.limits.failures);
         for member in world.agents.keys() {
             let back = touched.contains(member) && (run.stage == Stage::RolledBack || cursed(member));
             prop_assert_eq!(told("Return", member), back, "{}", member);
@@ -659,7 +659,7 @@ proptest! {
         }
         let within = |world: &World| {
             let run = world.state.run().unwrap();
-            run.failures <= run.failure_limit + 1
+            run.failures <= run.limits.failures + 1
         };
         let told = |world: &World| world.agents.iter().filter(|(_, agent)| agent.cursed && agent.has_applied()).count();
         for (member, silent, seconds) in silences {
@@ -675,7 +675,7 @@ proptest! {
         }
         world.finish();
         prop_assert!(within(&world), "{:?}", world.state.run());
-        let limit = world.state.run().unwrap().failure_limit;
+        let limit = world.state.run().unwrap().limits.failures;
         prop_assert!(told(&world) <= limit + 1, "{} bad members were touched, {limit} may fail", told(&world));
     }
 

@@ -304,7 +304,7 @@ pub(crate) struct Newcomer {
     /// Leaves the agent to somebody else, such as Helm or Argo CD, and brings only its Secret
     #[arg(long)]
     pub no_agent: bool,
-    /// Seconds to wait until the hub hears the agent; 0 doesn't wait
+    /// Seconds to wait for a controller that was just installed, and until the hub hears the agent; 0 doesn't wait
     #[arg(long = "wait", value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(0..=MAX_WAIT_SECONDS))]
     pub seconds: u64,
     /// Namespace of the controller, and of the agent

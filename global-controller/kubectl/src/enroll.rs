@@ -16,7 +16,7 @@ use crds::{
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use kube::Api;
-use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use people::{FIELD_MANAGER, Hub, answer};
 use serde_json::{Value, json};
 
@@ -43,6 +43,7 @@ pub(crate) async fn run(hub: &Hub, connection: &Connection, newcomer: &Newcomer)
         as_user: None,
         as_groups: Vec::new(),
     };
+    await_controller(hub, newcomer).await;
     if newcomer.hosted {
         if member_context.is_none() && member_kubeconfig.is_none() {
             bail!("hosts need a way to the cluster: name it with --member-context or --member-kubeconfig");
@@ -66,6 +67,27 @@ pub(crate) async fn run(hub: &Hub, connection: &Connection, newcomer: &Newcomer)
     apply(&member, &text).await?;
     println!("{name}: the agent is applied, and joins {}", join.address);
     await_agent(hub, newcomer).await
+}
+
+/// Waits for the first start of a controller that was just installed: it defines members, and says how they join. What
+/// is still missing then, or refused, is told by the step that needs it.
+async fn await_controller(hub: &Hub, Newcomer { name, namespace, seconds, hosted, .. }: &Newcomer) {
+    let maps: Api<ConfigMap> = Api::namespaced(hub.client(), namespace);
+    let members: Api<MemberCluster> = Api::all(hub.client());
+    let first = ListParams::default().limit(1);
+    for second in 0..*seconds {
+        let listed = answer(async { Ok(members.list_metadata(&first).await) }).await;
+        let lacks_kind = matches!(listed, Ok(Err(kube::Error::Api(status))) if status.code == 404);
+        if !lacks_kind && (*hosted || !matches!(answer(maps.get_opt(JOIN_CONFIG_MAP)).await, Ok(None))) {
+            return;
+        }
+        if second == 0 {
+            eprintln!(
+                "{name}: waiting up to {seconds} s for a controller to start in namespace {namespace} of the hub"
+            );
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
 }
 
 /// The hub's side of what the agent must know.

@@ -17,6 +17,19 @@ const DEADLINE: Duration = Duration::from_secs(15);
 
 /// The API server's code for an object that was written in between.
 const CONFLICT: u16 = 409;
+const UNAUTHORIZED: u16 = 401;
+
+/// The API server's answer to credentials that are wrong, have ended or were revoked, in its own words.
+#[derive(Debug)]
+pub struct UnknownUser(String);
+
+impl std::fmt::Display for UnknownUser {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for UnknownUser {}
 
 /// The hub's API server, with the rights of one person.
 #[derive(Clone)]
@@ -118,6 +131,7 @@ pub async fn answer<T>(request: impl Future<Output = kube::Result<T>>) -> Result
     let answer = tokio::time::timeout(DEADLINE, request).await;
     match answer.map_err(|_| anyhow!("the API server did not answer within {} s", DEADLINE.as_secs()))? {
         Ok(answer) => Ok(answer),
+        Err(kube::Error::Api(status)) if status.code == UNAUTHORIZED => Err(UnknownUser(status.message).into()),
         Err(kube::Error::Api(status)) => Err(anyhow!(status.message)),
         Err(error) => Err(anyhow::Error::from(error).context("failed to ask the API server")),
     }

@@ -10,7 +10,7 @@ pub mod page;
 pub mod pause;
 pub mod undo;
 
-pub use hub::{Hub, answer, answer_unless_conflict};
+pub use hub::{Hub, UnknownUser, answer, answer_unless_conflict};
 
 /// The owner of the fields that people write through us.
 pub const FIELD_MANAGER: &str = "kubectl-clusterrollout";

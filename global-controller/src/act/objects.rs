@@ -84,3 +84,7 @@ pub(crate) async fn fill(world: &World, assignment: &mut RolloutAssignment) -> R
     }
     Ok(())
 }
+
+#[cfg(test)]
+#[path = "objects_test.rs"]
+mod objects_test;

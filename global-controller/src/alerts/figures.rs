@@ -42,7 +42,7 @@ impl Figures {
         self.up.get_or_create(&ToAlertmanager { alertmanager: alertmanager.to_owned() }).set(i64::from(taken));
     }
 
-    /// Removes the state of an Alertmanager that is no longer configured.
+    /// Removes the state of an Alertmanager that is no longer told.
     pub(super) fn forget(&self, alertmanager: &str) {
         self.up.remove(&ToAlertmanager { alertmanager: alertmanager.to_owned() });
     }

@@ -94,3 +94,7 @@ async fn wait(
         () = tokio::time::sleep_until(until) => Ok(()),
     }
 }
+
+#[cfg(test)]
+#[path = "receiver_test.rs"]
+mod tests;

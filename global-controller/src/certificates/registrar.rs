@@ -109,10 +109,12 @@ impl Registrar {
         if !same || !is_fresh {
             self.identity.replace(self.sign_own(&replicas, &members, now)?);
         }
-        let published = Some(self.publish(&replicas, before.published.as_ref()).await?);
+        // Members hear of new authorities also while the ConfigMap can't be written.
+        let written = self.publish(&replicas, before.published.as_ref()).await;
+        let published = written.as_ref().ok().cloned();
         *self.known.write().unwrap_or_else(PoisonError::into_inner) =
             Arc::new(KnownAuthorities { replicas, members, published });
-        Ok(())
+        written.map(drop)
     }
 
     fn sign_own(&self, replicas: &Authorities, members: &Authorities, now: SystemTime) -> Result<Credentials> {
@@ -191,3 +193,7 @@ impl Registrar {
         Ok(object)
     }
 }
+
+#[cfg(test)]
+#[path = "registrar_test.rs"]
+mod tests;

@@ -361,3 +361,7 @@ fn bytes(op: &Op) -> usize {
         Op::Delete { key } => key.len(),
     }
 }
+
+#[cfg(test)]
+#[path = "commit_test.rs"]
+mod commit_test;

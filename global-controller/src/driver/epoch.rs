@@ -156,3 +156,7 @@ mod tests {
         assert_eq!(next(1_000_000, [i64::MAX, 5_000].into_iter()), 5_001);
     }
 }
+
+#[cfg(test)]
+#[path = "epoch_test.rs"]
+mod epoch_test;

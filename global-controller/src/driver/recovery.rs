@@ -102,3 +102,7 @@ fn is_awaited(pictures: &Pictures) -> bool {
     let facts = pictures.member_facts();
     facts.values().any(|facts| !facts.uploaded && facts.reachable != Reachability::Unreachable)
 }
+
+#[cfg(test)]
+#[path = "recovery_test.rs"]
+mod recovery_test;

@@ -229,3 +229,7 @@ impl Office {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "enrolment_test.rs"]
+mod tests;

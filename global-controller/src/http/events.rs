@@ -83,3 +83,7 @@ fn updates(follower: Follower) -> impl Stream<Item = Update> {
         Some((update, follower))
     })
 }
+
+#[cfg(test)]
+#[path = "events_test.rs"]
+mod tests;

@@ -17,7 +17,7 @@ use axum::{Json, Router, routing};
 use crds::short_sha256;
 use kube::config::AuthInfo;
 use kube::{Client, Config};
-use people::Hub;
+use people::{Hub, UnknownUser};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -99,22 +99,16 @@ impl Login {
             Ok(hub) => hub,
             Err(error) => return Verdict::Refused(StatusCode::BAD_REQUEST, format!("this is no token: {error}")),
         };
-        let who = match hub.who().await {
-            Ok(who) => who,
-            Err(error) => {
-                return Verdict::Refused(
-                    StatusCode::UNAUTHORIZED,
-                    format!("the hub doesn't take this token: {error:#}"),
-                );
-            }
-        };
-        match hub.may("list", None).await {
-            Ok(true) => Verdict::Welcome(hub),
-            Ok(false) => {
+        match async { anyhow::Ok((hub.who().await?, hub.may("list", None).await?)) }.await {
+            Ok((_, true)) => Verdict::Welcome(hub),
+            Ok((who, false)) => {
                 let why = format!("user \"{who}\" may not see rollouts: ask for the verb list on clusterscoperollouts");
                 Verdict::Refused(StatusCode::FORBIDDEN, why)
             }
-            Err(error) => Verdict::Refused(StatusCode::BAD_GATEWAY, format!("the hub can't be asked: {error:#}")),
+            Err(error) => {
+                let (status, why) = failure(&error);
+                Verdict::Refused(status, why)
+            }
         }
     }
 
@@ -140,6 +134,15 @@ pub(crate) async fn check(State(login): State<Login>, mut request: Request, next
         _ => {}
     }
     next.run(request).await
+}
+
+/// The answer to somebody whose token the hub gave no verdict on. An outage must not look like a wrong token.
+pub(super) fn failure(error: &anyhow::Error) -> (StatusCode, String) {
+    if error.is::<UnknownUser>() {
+        (StatusCode::UNAUTHORIZED, format!("the hub doesn't take this token: {error:#}"))
+    } else {
+        (StatusCode::BAD_GATEWAY, format!("the hub can't be asked: {error:#}"))
+    }
 }
 
 /// The hub as the holder of a token may see it; whatever rights the configuration has are left out.
@@ -185,6 +188,10 @@ fn cookies(token: &str, seconds: u32) -> Response {
     let both = [format!("{COOKIE}={token}; HttpOnly; {common}"), format!("{LOGGED_IN_COOKIE}=1; {common}")];
     (StatusCode::NO_CONTENT, AppendHeaders(both.map(|cookie| (header::SET_COOKIE, cookie)))).into_response()
 }
+
+#[cfg(test)]
+#[path = "login_test.rs"]
+mod login_test;
 
 #[cfg(test)]
 mod tests {

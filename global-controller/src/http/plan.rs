@@ -125,3 +125,7 @@ async fn test(planner: &Planner, gates: Vec<(usize, Rehearsal)>, seconds: i64) -
         (StatusCode::GATEWAY_TIMEOUT, format!("Prometheus took more than {seconds} s: look at a shorter time"))
     })
 }
+
+#[cfg(test)]
+#[path = "plan_test.rs"]
+mod tests;

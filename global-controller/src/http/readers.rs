@@ -11,10 +11,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use crds::short_sha256;
 use kube::Config;
+use people::UnknownUser;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::login::{bearer, hub_as};
+use super::login::{bearer, failure, hub_as};
 
 /// The time for which a yes of the hub counts.
 const KNOWN_FOR: Duration = Duration::from_mins(1);
@@ -24,6 +25,8 @@ const TRUSTED_FOR: Duration = Duration::from_hours(24);
 const MAX_KNOWN: usize = 100;
 /// Unknown tokens that the hub is asked about side by side.
 const ASKED_AT_ONCE: usize = 4;
+/// The time that the hub has for its answer: half of what Prometheus gives a scrape.
+const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The check of programs that read figures.
 pub(crate) struct Readers {
@@ -45,10 +48,12 @@ impl Readers {
         if age(&self.known()).is_some_and(|age| age < KNOWN_FOR) {
             return Ok(());
         }
-        // Nobody closes it.
-        let _turn = self.turns.acquire().await;
-        let asked = async { hub_as(&self.hub, token)?.may_read(path).await };
-        match asked.await {
+        let asked = async {
+            // Nobody closes it.
+            let _turn = self.turns.acquire().await;
+            hub_as(&self.hub, token)?.may_read(path).await
+        };
+        match timeout(DEADLINE, asked).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(true) => {
                 let mut known = self.known();
                 known.retain(|_, at| at.elapsed() < TRUSTED_FOR);
@@ -64,8 +69,12 @@ impl Readers {
                 );
                 Err((StatusCode::FORBIDDEN, why))
             }
+            Err(error) if error.is::<UnknownUser>() => {
+                self.known().remove(&key);
+                Err(failure(&error))
+            }
             Err(_) if age(&self.known()).is_some_and(|age| age < TRUSTED_FOR) => Ok(()),
-            Err(error) => Err((StatusCode::UNAUTHORIZED, format!("the hub doesn't take this token: {error:#}"))),
+            Err(error) => Err(failure(&error)),
         }
     }
 
@@ -85,3 +94,7 @@ pub(super) async fn check(State(readers): State<Arc<Readers>>, request: Request,
         Err(refused) => refused.into_response(),
     }
 }
+
+#[cfg(test)]
+#[path = "readers_test.rs"]
+mod tests;

@@ -22,6 +22,10 @@ const ATTEMPTS: usize = 4;
 /// Longest message of a report, in characters; the schema of `RolloutAssignment` allows as many, and as much of the
 /// rest.
 const MAX_MESSAGE_CHARS: usize = 1024;
+/// Longest message of a cause, in characters.
+const MAX_CAUSE_CHARS: usize = 512;
+/// Most jobs that were complete, and the bytes of the hash of each.
+const MAX_JOBS: (usize, usize) = (100, 32);
 /// Longest uid or hash.
 pub(super) const MAX_HASH_BYTES: usize = 64;
 /// Most containers of a workload.
@@ -130,10 +134,15 @@ pub(crate) fn check(report: &Report) -> Result<(), Refusal> {
 /// True if a status is within the bounds of its schema.
 pub(super) fn is_bounded(status: &RolloutAssignmentStatus) -> bool {
     status.message.chars().count() <= MAX_MESSAGE_CHARS
+        && status.return_refusal.as_ref().is_none_or(|refusal| refusal.chars().count() <= MAX_MESSAGE_CHARS)
+        && status.cause.as_ref().is_none_or(|cause| cause.message.chars().count() <= MAX_CAUSE_CHARS)
+        && status.completed_jobs.len() <= MAX_JOBS.0
+        && status.completed_jobs.iter().all(|hash| hash.len() <= MAX_JOBS.1)
         && status.applied_hash.as_ref().is_none_or(|hash| hash.len() <= MAX_HASH_BYTES)
         && status.workload.as_ref().is_none_or(|workload| {
             let snapshot = workload.snapshot.as_ref().is_none_or(|name| name.len() <= MAX_HASH_BYTES);
-            snapshot && workload.uid.len() <= MAX_HASH_BYTES && are_bounded(&workload.images)
+            let images = are_bounded(&workload.images) && are_bounded(&workload.rewritten);
+            snapshot && workload.uid.len() <= MAX_HASH_BYTES && images
         })
 }
 

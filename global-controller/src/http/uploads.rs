@@ -118,6 +118,9 @@ pub(crate) fn check(assignment: &RolloutAssignment) -> Result<(), Refusal> {
         && spec.manifests.as_ref().is_none_or(is_bounded)
         && [&spec.rollout.uid, &spec.revision.0].iter().all(|it| it.len() <= reports::MAX_HASH_BYTES)
         && spec.expected_hash.as_ref().is_none_or(|hash| hash.len() <= reports::MAX_HASH_BYTES)
+        && spec.previous.as_ref().is_none_or(|previous| {
+            previous.snapshot.iter().chain([&previous.uid]).all(|it| it.len() <= reports::MAX_HASH_BYTES)
+        })
         && images.into_iter().flatten().all(reports::are_bounded)
         && status.as_ref().is_none_or(reports::is_bounded);
     if sound {

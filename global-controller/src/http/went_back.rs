@@ -54,12 +54,13 @@ pub(super) async fn notice(world: &World, member: &str, fence: Fence, told: &str
     }
 }
 
-/// Writes down what the hub shows, unless there is such a proof.
-pub(crate) async fn record(world: &World, proof: Proof) -> Result<(), Refusal> {
+/// Writes down what the hub shows, unless there is such a proof. Only the leader may: the mirror of a deposed one is
+/// behind the statuses that the next one writes.
+pub(crate) async fn record(world: &World, leader: federated_store::Fence, proof: Proof) -> Result<(), Refusal> {
     tracing::error!(fence = %proof.fence, told = proof.told, "the store went back: it is behind what the hub knows");
     let key = keys::WENT_BACK.to_owned();
     let operation = put(key.clone(), &proof).map_err(|error| Refusal::Unfit(error.to_string()))?;
-    match world.store.txn(None, vec![When::Absent { key }], vec![operation]).await {
+    match world.store.txn(Some(leader), vec![When::Absent { key }], vec![operation]).await {
         Ok(TxnOutcome::Committed { .. } | TxnOutcome::Conflict { .. } | TxnOutcome::Fenced) => Ok(()),
         Err(error) => Err(unavailable(&error)),
     }

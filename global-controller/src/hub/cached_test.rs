@@ -59,3 +59,62 @@ fn others_hear_of_what_a_rollout_claims_no_more_since_it_can_not_be_read() {
     assert!(changes.contains(&Change::Claims { target }), "{changes:?}");
     assert!(cache.rollout("r").unwrap().desired().rollout().is_none());
 }
+
+/// The object "x" with more metadata, or other.
+fn item_with(more: &Value, spec: &Value) -> Item {
+    let mut metadata = json!({"name": "x", "uid": "u", "resourceVersion": "1", "generation": 1});
+    metadata.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    Item::of(RawValue::from_string(json!({"metadata": metadata, "spec": spec}).to_string()).unwrap()).unwrap()
+}
+
+fn rollout_spec(image: &str) -> Value {
+    json!({
+        "targetClusters": ["m"],
+        "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": image}},
+        "rolloutStrategy": {"canary": {"steps": [{"setWeight": 10}]}},
+    })
+}
+
+#[test]
+fn managed_fields_and_annotations_are_kept_of_no_kind() {
+    let more = json!({
+        "labels": {"env": "prod"},
+        "annotations": {"kubectl.kubernetes.io/last-applied-configuration": "all of the object once more"},
+        "managedFields": [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}],
+    });
+    let action = json!({"rollout": {"name": "r", "uid": "u"}, "run": 1, "step": 1, "revision": "r", "action": "Abort", "who": "a"});
+    for kept in [
+        MemberCluster::read(&item_with(&more, &json!({}))).unwrap().metadata,
+        RolloutAction::read(&item_with(&more, &action)).unwrap().metadata,
+        HubRollout::read(&item_with(&more, &rollout_spec("v2"))).unwrap().metadata.clone(),
+    ] {
+        assert_eq!((kept.managed_fields, kept.annotations), (None, None));
+        assert_eq!(kept.labels.unwrap()["env"], "prod");
+    }
+}
+
+#[test]
+fn semantics_43_a_specification_is_read_again_unless_it_is_the_very_same() {
+    let known = HubRollout::read(&item_with(&json!({}), &rollout_spec("v2"))).unwrap();
+    let again = |more: &Value, image| known.again(&item_with(more, &rollout_spec(image)));
+    assert!(again(&json!({"finalizers": [crds::FINALIZER]}), "v2").unwrap().has_finalizer());
+    assert!(again(&json!({}), "v1").is_none(), "a restored hub has another one under the same generation");
+    for other in [json!({"uid": "new"}), json!({"generation": 2}), json!({"deletionTimestamp": "2026-01-01T00:00:00Z"})]
+    {
+        assert!(again(&other, "v2").is_none(), "{other}");
+    }
+}
+
+#[test]
+fn semantics_43_a_rollout_that_is_created_again_is_another_one_and_outlives_news_of_the_old_ones_end() {
+    let mut cache = HubCache::default();
+    let [old, new] = ["old", "new"].map(|uid| item_with(&json!({"uid": uid}), &rollout_spec("v2")));
+    take::<HubRollout>(&mut cache, &old);
+    let changes = take::<HubRollout>(&mut cache, &new);
+    assert!(["old", "new"].iter().all(|uid| changes.contains(&Change::Rollout { uid: (*uid).to_owned() })));
+    assert!(cache.rollout_by_uid("old").is_none());
+    HubRollout::remove(&mut cache, &old.metadata);
+    assert!(cache.rollout_by_uid("new").is_some());
+    HubRollout::replace(&mut cache, Vec::new());
+    assert_eq!((cache.has_ended("old"), cache.has_ended("new")), (true, false), "a backup may just lack it");
+}

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::Resource;
 use kube::api::ObjectMeta;
 use rollout_core::{Concern, Problem};
 use serde::Deserialize;
@@ -71,10 +72,13 @@ impl Item {
         Ok(Self { metadata, json })
     }
 
-    /// All of the object; the problem names the field that can't be read.
-    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+    /// The object, with no more metadata than the item has: `managedFields` and kubectl's annotation take more memory
+    /// than all the rest, and nobody reads them. The problem names the field that can't be read.
+    pub fn parse<T: DeserializeOwned + Resource>(&self) -> Result<T, Problem> {
         let mut json = serde_json::Deserializer::from_str(self.json.get());
-        serde_path_to_error::deserialize(&mut json).map_err(|error| problem(&error))
+        let mut object: T = serde_path_to_error::deserialize(&mut json).map_err(|error| problem(&error))?;
+        object.meta_mut().clone_from(&self.metadata);
+        Ok(object)
     }
 
     /// The status alone; none where there is none, or none that can be read.

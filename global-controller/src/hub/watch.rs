@@ -6,6 +6,7 @@
 //! The watch is asked to end after [`WATCH_SECONDS`] and is opened again from where it was: an answered request is a
 //! sign of life on a hub where nothing happens, where bookmarks come only once a minute.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,18 +101,21 @@ impl Hub<'_> {
     /// Reads all objects, from a quorum (never resourceVersion 0), and answers them with the version to watch from.
     async fn list<K: Cached>(&self) -> Result<(Vec<K>, String)> {
         let request = Request::new(K::Kind::url_path(&(), None));
-        let mut objects = Vec::new();
+        let (mut objects, mut names) = (Vec::new(), BTreeSet::new());
         let mut parameters = ListParams::default().limit(PAGE);
         loop {
             let page = self.client.request::<ObjectList<Box<RawValue>>>(request.list(&parameters)?);
             let page = timeout(REQUEST_DEADLINE, page).await.context("the list took too long")??;
             for json in page.items {
-                objects.extend(self.read::<K>(&Item::of(json)?));
+                let item = Item::of(json)?;
+                objects.extend(self.read::<K>(&item));
+                names.extend(item.metadata.name);
             }
             if let Some(token) = page.metadata.continue_.filter(|token| !token.is_empty()) {
                 parameters = parameters.continue_token(&token);
                 continue;
             }
+            self.world.pictures.incidents.end_unlisted::<K::Kind>(&names);
             return Ok((objects, page.metadata.resource_version.context("the list has no resourceVersion")?));
         }
     }
@@ -222,3 +226,7 @@ fn went_down(before: &str, reached: &str) -> bool {
 #[cfg(test)]
 #[path = "watch_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "follow_test.rs"]
+mod follow_test;

@@ -70,3 +70,7 @@ fn plain(found: &QueryResult) -> Answer {
 fn failed(why: &str, count: usize) -> Vec<Answer> {
     vec![Answer::Failed(why.to_owned()); count]
 }
+
+#[cfg(test)]
+#[path = "members_test.rs"]
+mod tests;

@@ -112,3 +112,7 @@ async fn alone(sources: &Sources, (index, wanted): NumberedQuery<'_>) -> (usize,
 fn deadline() -> Instant {
     Instant::now() + DEADLINE
 }
+
+#[cfg(test)]
+#[path = "questions_test.rs"]
+mod tests;

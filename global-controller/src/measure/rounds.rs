@@ -121,7 +121,11 @@ impl Rounds {
                 let look = self.world.pictures.look(&uid, &members);
                 measurements_due(&look.state, &look.inputs)
             });
-            let Some(asked) = asked else { continue };
+            let Some(asked) = asked else {
+                // A time that has passed would bring it back at once, over and over.
+                self.due.insert(uid, clock::now_millis() + RETRY_PAUSE_MILLIS);
+                continue;
+            };
             match asked.next_at {
                 Some(at) => drop(self.due.insert(uid.clone(), at)),
                 None => drop(self.due.remove(&uid)),
@@ -263,3 +267,7 @@ async fn write(world: &World, fence: Fence, uid: &str, operations: Vec<Op>) -> W
 fn millis(millis: Millis) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or_default())
 }
+
+#[cfg(test)]
+#[path = "rounds_test.rs"]
+mod tests;

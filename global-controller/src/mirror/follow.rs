@@ -54,6 +54,10 @@ struct FirstRead {
 impl FirstRead {
     /// True if the page that this key is on shows the revision already.
     fn covers(&self, key: &str, revision: u64) -> bool {
+        // A plan is dropped if its header, on an earlier page, had no run yet.
+        if matches!(keys::Key::parse(key), Some(keys::Key::Plan { .. })) {
+            return false;
+        }
         let page = self.pages.iter().find(|(last, _)| last.as_deref().is_none_or(|last| key <= last));
         page.is_some_and(|(_, read_at)| revision <= *read_at)
     }
@@ -158,3 +162,7 @@ mod tests {
         store.close().await;
     }
 }
+
+#[cfg(test)]
+#[path = "follow_test.rs"]
+mod follow_test;

@@ -75,3 +75,7 @@ async fn send(
     world.pictures.hear_elsewhere(age_millis);
     Ok(())
 }
+
+#[cfg(test)]
+#[path = "forward_test.rs"]
+mod tests;

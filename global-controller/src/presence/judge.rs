@@ -158,3 +158,7 @@ mod tests {
         assert_eq!(pictures.mirror().member(member), None);
     }
 }
+
+#[cfg(test)]
+#[path = "judge_test.rs"]
+mod judge_test;

@@ -164,3 +164,7 @@ mod tests {
         assert_eq!(names(&actions, 2).len(), 3);
     }
 }
+
+#[cfg(test)]
+#[path = "actions_test.rs"]
+mod actions_test;

@@ -108,3 +108,7 @@ mod tests {
         assert!([429, 500, 503].into_iter().all(|code| !is_refusal(&answer(code))));
     }
 }
+
+#[cfg(test)]
+#[path = "events_test.rs"]
+mod events_test;

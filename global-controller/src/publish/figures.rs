@@ -120,7 +120,7 @@ impl Figures {
             }
         }
         if let Some(started) = new.started_at {
-            if new.has_first && (is_new || !old.has_first) {
+            if new.counts.healthy > 0 && (is_new || !old.has_first) {
                 self.first_members.get_or_create(&of()).observe(seconds(started));
             }
             if let Some(phase) = new.phase.filter(|_| new.has_ended && (is_new || !old.has_ended)) {
@@ -315,6 +315,14 @@ mod tests {
         figures.tell("checkout", &before, &before, START);
         figures.retain(&BTreeSet::new());
         assert!(!text(&figures).contains("checkout"));
+    }
+
+    #[test]
+    fn a_run_in_which_no_member_became_healthy_has_no_time_to_its_first_member() {
+        let figures = Figures::default();
+        let failed = status(&json!({"phase": "RolledBack", "finishedAt": "2026-01-01T00:10:00Z"}));
+        figures.tell("checkout", &status(&json!({})), &failed, START + 600_000);
+        assert!(!text(&figures).contains("first_member_seconds_count"));
     }
 
     #[test]

@@ -128,3 +128,7 @@ fn reachable(stored: &StoredMember, Caretaker { noun, missing, silent }: &Careta
 fn fact(kind: &'static str, status: Option<bool>, reason: &str, message: &str) -> ConditionFact {
     ConditionFact { kind, status, reason: reason.to_owned(), message: message.to_owned() }
 }
+
+#[cfg(test)]
+#[path = "members_test.rs"]
+mod members_test;

@@ -10,7 +10,8 @@ use super::*;
 use crate::keys;
 use crate::mirror::follow;
 use crate::records::put;
-use crate::test_world::{NotingHub, names, open, write};
+use crate::test_hub::NotingHub;
+use crate::test_world::{names, open, write};
 
 fn rollout(metadata: &Value, status: &Value) -> ClusterScopeRollout {
     let mut object = json!({

@@ -47,7 +47,7 @@ fn turn(draft: &mut Draft<'_>) -> bool {
         return false;
     }
     let settings = &draft.inputs.gates;
-    let Some(run) = draft.active_run_mut().filter(|run| silent <= run.unreachable_limit) else { return false };
+    let Some(run) = draft.active_run_mut().filter(|run| silent <= run.limits.unreachable) else { return false };
     let is_timer = settings.without_gate(run) == GateMode::TimerOnly;
     run.passed_over = run.passed_over.max(cordoned);
     let (last, pause_seconds, stage) = (run.in_last_step(), run.pause_seconds(), run.stage.clone());
@@ -62,7 +62,7 @@ fn turn(draft: &mut Draft<'_>) -> bool {
             Some(gate) if gate.passes() => {
                 draft.announce(EventKind::Normal, "GatePassed", &gate.text);
                 if let Some(run) = draft.active_run_mut() {
-                    run.passed_on = gate.text;
+                    run.gating.passed_on = gate.text;
                 }
                 end_pause(draft, last, healthy);
             }
@@ -86,7 +86,7 @@ fn end_pause(draft: &mut Draft<'_>, last: bool, healthy: usize) {
     if let Some(run) = draft.active_run_mut()
         && let Stage::Pausing(Clock::Running { ends_at }) = run.stage
     {
-        run.gate_ended_at = ends_at;
+        run.gating.ended_at = ends_at;
     }
     actions::ask(draft);
 }
@@ -106,7 +106,7 @@ pub(super) fn start_clock(draft: &mut Draft<'_>, last: bool, pause_seconds: u32,
     let clock = Clock::Running { ends_at };
     if let Some(run) = draft.active_run_mut() {
         run.stage = if last { Stage::Soaking(clock) } else { Stage::Pausing(clock) };
-        run.gate_began_at = now;
+        run.gating.began_at = now;
     }
     let (reason, word) = if last { ("SoakStarted", "soak") } else { ("PauseStarted", "pause") };
     let message = format!(
@@ -142,16 +142,16 @@ pub(super) fn begin_step_with(draft: &mut Draft<'_>, at_least: usize) {
     raise_limits(&mut latest.run, latest.wave_end);
     let (run, end) = (&latest.run, latest.wave_end);
     let may = |limit: usize, what: &str| if limit == 0 { String::new() } else { format!(", {limit} may {what}") };
-    let (fail, silent) = (may(run.failure_limit, "fail"), may(run.unreachable_limit, "be unreachable"));
+    let (fail, silent) = (may(run.limits.failures, "fail"), may(run.limits.unreachable, "be unreachable"));
     let approval = if run.needs_approval() { "; it waits for approval in the end" } else { "" };
     let message = format!(
         "step {} of {}: {}% are {end} of {}, {} new, at most {} in flux{fail}{silent}{approval}",
         run.step + 1,
-        run.steps.len() + 1,
+        run.strategy.steps.len() + 1,
         weight.percent(),
         words::members(planned),
         end - before,
-        run.flux_limit
+        run.limits.flux
     );
     draft.announce(EventKind::Normal, "StepStarted", &message);
 }
@@ -208,7 +208,7 @@ fn begin_wave(draft: &mut Draft<'_>, which: Which) -> bool {
         return false;
     }
     let Some(campaign) = draft.state.campaign_mut(which) else { return false };
-    let limit = campaign.run.flux_limit.max(flux_limit(campaign.run.max_concurrency, planned));
+    let limit = campaign.run.limits.flux.max(flux_limit(campaign.run.strategy.max_concurrency, planned));
     let end = planned.min(begun + limit);
     let names = words::list(campaign.members.get(begun..end).unwrap_or_default());
     campaign.wave_end = end;

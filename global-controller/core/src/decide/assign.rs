@@ -1,14 +1,13 @@
 //! Fifth step: members of the waves begun are told what to do, first to report what they run, then to run the revision,
 //! as far as limits and troubles allow.
 
-use std::sync::Arc;
-
 use crds::{Intent, OnDrift};
 
-use super::{advance, assignment, domains::Domains, draft::Draft, gate};
+use super::{MAX_MEMBERS_PER_DECISION, advance, assignment, domains::Domains, draft::Draft, gate};
 use crate::adoption::is_of;
 use crate::campaign::Which;
-use crate::tally::{Place, Tally, current_answer, return_comes_first};
+use crate::run::Trial;
+use crate::tally::{Place, current_answer, return_comes_first};
 use crate::{MemberRecord, MemberStage, Rollout, Run, Stage, Standing, TouchState};
 
 /// Tells members of the waves begun what to do.
@@ -20,8 +19,15 @@ pub(super) fn tell(draft: &mut Draft<'_>, which: Which, rollout: &Rollout) {
     let Some(tally) = draft.tally(which) else { return };
     let blocked = run.goes_forward() && tally.blocks_forward(&run);
     let (nothing_touched, room) = (run.step == 0 && tally.assigned == 0, tally.room(&run));
-    let ready = if room > 0 { tally.names(Place::Ready) } else { Vec::new() };
+    // Domains and the gate's trial choose among all. Else the first are taken, and one more shows that there is more.
+    let chooses =
+        run.gating.trial != Trial::Done || rollout.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
+    let most = if chooses && room > 0 { usize::MAX } else { room.min(MAX_MEMBERS_PER_DECISION + 1) };
+    let ready: Vec<String> = tally.in_place(Place::Ready).take(most).cloned().collect();
     observe(draft, which, rollout, &run, nothing_touched);
+    if ready.is_empty() {
+        return;
+    }
     let failed = run.goes_forward() && gate::has_failed(draft);
     let is_held = rollout.paused || blocked || failed;
     if !is_held && gate::is_tried(draft, rollout, &run, &ready) {
@@ -40,9 +46,9 @@ fn is_open(draft: &Draft<'_>, which: Which, rollout: &Rollout, run: &Run) -> boo
 /// While paused only a run that has touched nobody observes, and only members that no run has touched: an
 /// `Observe` would end the repair of drift on the others.
 fn observe(draft: &mut Draft<'_>, which: Which, rollout: &Rollout, run: &Run, nothing_touched: bool) {
-    let Some(members) = draft.state.campaign(which).map(|campaign| Arc::clone(&campaign.members)) else { return };
-    let to_ask = draft.tally(which).map(Tally::to_ask).unwrap_or_default();
-    for name in to_ask.into_iter().filter_map(|place| members.get(place)) {
+    let mut from = 0;
+    while let Some((position, name)) = &draft.tally(which).and_then(|tally| tally.next_to_ask(from)) {
+        from = position + 1;
         let record = draft.state.members.get(name);
         let stage = record.map_or(MemberStage::Planned, |record| run.stage_of(record));
         if !matches!(stage, MemberStage::Planned | MemberStage::Withdrawing) {
@@ -176,7 +182,7 @@ fn on_drift(run: &Run, present: bool) -> Option<OnDrift> {
     match run.stage {
         Stage::RolledBack | Stage::Failed | Stage::GivenUp => Some(OnDrift::Report),
         _ if !present => None,
-        Stage::Succeeded => Some(run.on_drift),
+        Stage::Succeeded => Some(run.strategy.on_drift),
         _ => Some(OnDrift::Repair),
     }
 }

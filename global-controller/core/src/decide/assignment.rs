@@ -139,7 +139,7 @@ fn assignment(
         stands_for,
         expected_hash: None,
         previous,
-        deadline_seconds: run.failure_rules.progress_deadline_seconds,
+        deadline_seconds: run.strategy.failure_rules.progress_deadline_seconds,
         on_deadline: OnDeadline::Hold,
         on_drift: OnDrift::Repair,
     }

@@ -58,7 +58,7 @@ fn returns_first(draft: &Draft<'_>, name: &str) -> bool {
     };
     let ordered = |assignment: &RolloutAssignment| assignment.spec.intent == Intent::Return;
     let there = inputs.is_there(name) && inputs.assignments.get(name).is_some_and(ordered);
-    of_rollback && there && since + run.failure_rules.deadline_millis() > now
+    of_rollback && there && since + run.strategy.failure_rules.deadline_millis() > now
 }
 
 fn last_words(draft: &Draft<'_>) -> String {

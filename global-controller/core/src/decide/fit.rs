@@ -15,12 +15,16 @@ use super::{
     draft::Draft,
     gate, missing,
 };
-use crate::campaign::{Trial, Which};
+use crate::campaign::Which;
 use crate::catch_up::after_given_up;
 use crate::gates::missing_source;
 use crate::plan::{Joiners, Order};
+use crate::run::Trial;
 use crate::waves::{budget, current_weight, flux_limit};
-use crate::{Campaign, Clock, Gate, GateSettings, MemberStage, Millis, Payload, Rollout, Run, Stage, Step, words};
+use crate::{
+    Campaign, Clock, Gate, GateSettings, Gating, MemberStage, Millis, Payload, Rollout, Run, Stage, Step, Strategy,
+    words,
+};
 
 /// Starts a run if the payload is new and nothing is in the way; else fits the latest one to the specification. A
 /// rollback comes first, and a payload that was rolled back never again. Tells which members the rollout means and has
@@ -107,16 +111,8 @@ pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: 
     let gate_defaults = gates.defaults(rollout.analysis.as_ref());
     let gate = Gate::of(rollout.analysis.as_ref(), &payload.content, gate_defaults.as_ref());
     Run {
-        steps: rollout.steps.clone(),
-        soak_seconds: rollout.soak_seconds,
-        max_concurrency: rollout.max_concurrency,
-        failure_rules: rollout.failures,
-        paused: rollout.paused,
-        on_drift: rollout.on_drift,
-        on_conflict: rollout.on_conflict,
-        gate_defaults,
-        gate,
-        trial: Trial::Due,
+        strategy: Strategy::of(rollout),
+        gating: Gating { defaults: gate_defaults, gate, trial: Trial::Due, ..Gating::default() },
         ..Run::new(number, payload.clone(), now)
     }
 }
@@ -169,8 +165,8 @@ fn with_late_leavers(draft: &mut Draft<'_>, wanted: &[String]) -> Vec<String> {
 
 /// Notes that a person paused or resumed the run.
 fn follow_pause(draft: &mut Draft<'_>, paused: bool) {
-    let Some(run) = draft.active_run_mut().filter(|run| run.paused != paused) else { return };
-    run.paused = paused;
+    let Some(run) = draft.active_run_mut().filter(|run| run.strategy.paused != paused) else { return };
+    run.strategy.paused = paused;
     let (reason, message) =
         if paused { ("Paused", "paused: no further member is touched") } else { ("Resumed", "resumed") };
     draft.announce(EventKind::Normal, reason, message);
@@ -197,32 +193,32 @@ fn follow_limits(draft: &mut Draft<'_>, which: Which, rollout: &Rollout) {
     if run.is_over() && run.stage != Stage::Succeeded {
         return;
     }
-    if run.failure_rules.max_failures != rollout.failures.max_failures {
-        run.failure_limit = budget(rollout.failures.max_failures, *wave_end);
+    if run.strategy.failure_rules.max_failures != rollout.failures.max_failures {
+        run.limits.failures = budget(rollout.failures.max_failures, *wave_end);
     }
-    if run.failure_rules.max_unreachable != rollout.failures.max_unreachable {
-        run.unreachable_limit = budget(rollout.failures.max_unreachable, *wave_end);
-        run.unreachable_most = run.unreachable_most.max(run.unreachable_limit);
+    if run.strategy.failure_rules.max_unreachable != rollout.failures.max_unreachable {
+        run.limits.unreachable = budget(rollout.failures.max_unreachable, *wave_end);
+        run.limits.unreachable_most = run.limits.unreachable_most.max(run.limits.unreachable);
     }
-    if run.max_concurrency != rollout.max_concurrency {
-        run.max_concurrency = rollout.max_concurrency;
-        run.flux_limit = flux_limit(rollout.max_concurrency, *wave_end);
+    if run.strategy.max_concurrency != rollout.max_concurrency {
+        run.strategy.max_concurrency = rollout.max_concurrency;
+        run.limits.flux = flux_limit(rollout.max_concurrency, *wave_end);
     }
-    run.failure_rules = rollout.failures;
-    run.on_drift = rollout.on_drift;
-    run.on_conflict = rollout.on_conflict;
+    run.strategy.failure_rules = rollout.failures;
+    run.strategy.on_drift = rollout.on_drift;
+    run.strategy.on_conflict = rollout.on_conflict;
 }
 
 /// Takes over steps and soak. They apply to the running run; waves that are done stay done.
 fn follow_steps(draft: &mut Draft<'_>, rollout: &Rollout) {
     let Some(run) = draft.active_run_mut() else { return };
-    if run.soak_seconds != rollout.soak_seconds {
+    if run.strategy.soak_seconds != rollout.soak_seconds {
         if let Stage::Soaking(clock) = &mut run.stage {
-            shift(clock, i64::from(rollout.soak_seconds) - i64::from(run.soak_seconds));
+            shift(clock, i64::from(rollout.soak_seconds) - i64::from(run.strategy.soak_seconds));
         }
-        run.soak_seconds = rollout.soak_seconds;
+        run.strategy.soak_seconds = rollout.soak_seconds;
     }
-    if run.steps != rollout.steps && move_to_steps(run, &rollout.steps).is_break() {
+    if run.strategy.steps != rollout.steps && move_to_steps(run, &rollout.steps).is_break() {
         begin_step(draft);
     }
 }
@@ -232,8 +228,8 @@ fn follow_steps(draft: &mut Draft<'_>, rollout: &Rollout) {
 fn move_to_steps(run: &mut Run, steps: &[Step]) -> ControlFlow<()> {
     let weight = current_weight(run);
     let last_before = run.in_last_step();
-    let pause_before = run.steps.get(run.step).map_or(0, |step| step.pause_seconds);
-    run.steps = steps.to_vec();
+    let pause_before = run.strategy.steps.get(run.step).map_or(0, |step| step.pause_seconds);
+    run.strategy.steps = steps.to_vec();
     if last_before {
         run.step = steps.len();
         return ControlFlow::Continue(());
@@ -279,7 +275,7 @@ pub(super) fn fit_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, ours: &[Str
     if let Some(run) = draft.run_mut(Which::CatchUp) {
         // The rollout stands as its latest run has left it: drift is only reported, once a member has arrived (rule
         // 22).
-        run.on_drift = OnDrift::Report;
+        run.strategy.on_drift = OnDrift::Report;
     }
     true
 }

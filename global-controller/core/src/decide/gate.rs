@@ -3,8 +3,9 @@
 use crds::Verdict;
 
 use super::{EventKind, advance, draft::Draft};
-use crate::campaign::{Trial, Which};
+use crate::campaign::Which;
 use crate::gates::{Judgement, OpenTrial};
+use crate::run::Trial;
 use crate::tally::{Place, current_answer};
 use crate::{Gate, MemberStage, Rollout, Run, Stage};
 
@@ -12,7 +13,7 @@ use crate::{Gate, MemberStage, Rollout, Run, Stage};
 /// where the workload of one of them is well. The fix for a workload that is down doesn't wait for metrics, nor does one
 /// for members that an earlier run has touched; and who asks for metrics in `analysis` knows them.
 pub(super) fn is_tried(draft: &mut Draft<'_>, rollout: &Rollout, run: &Run, ready: &[String]) -> bool {
-    if run.trial == Trial::Done || ready.is_empty() {
+    if run.gating.trial == Trial::Done {
         return true;
     }
     let touched = || draft.state.members.values().any(|record| draft.state.is_touched(record));
@@ -23,17 +24,21 @@ pub(super) fn is_tried(draft: &mut Draft<'_>, rollout: &Rollout, run: &Run, read
         observed.is_some_and(|observed| observed.serves(&run.payload))
     };
     let well: Vec<&String> = ready.iter().filter(is_well).collect();
-    let trial = match (&run.trial, well.first().filter(|_| tries)) {
+    let trial = match (&run.gating.trial, well.first().filter(|_| tries)) {
         (_, None) => Trial::Done,
         (Trial::UnderWay { member, .. }, _) if well.contains(&member) => {
             let open = OpenTrial::of(run).and_then(|trial| trial.sample(draft.inputs));
-            if open.is_some_and(|sample| sample.verdict == Verdict::Pass) { Trial::Done } else { run.trial.clone() }
+            if open.is_some_and(|sample| sample.verdict == Verdict::Pass) {
+                Trial::Done
+            } else {
+                run.gating.trial.clone()
+            }
         }
         (_, Some(first)) => Trial::UnderWay { member: (*first).clone(), since: draft.inputs.now },
     };
     let is_done = trial == Trial::Done;
     if let Some(run) = draft.active_run_mut() {
-        run.trial = trial;
+        run.gating.trial = trial;
     }
     is_done
 }
@@ -43,12 +48,12 @@ pub(super) fn is_tried(draft: &mut Draft<'_>, rollout: &Rollout, run: &Run, read
 pub(super) fn follow(draft: &mut Draft<'_>, rollout: &Rollout) {
     let (settings, analysis) = (&draft.inputs.gates, rollout.analysis.as_ref());
     let Some(run) = draft.active_run_mut() else { return };
-    run.gate_defaults = settings.defaults_after(run.gate_defaults.take(), analysis);
-    let wanted = Gate::of(analysis, &run.payload, run.gate_defaults.as_ref());
-    if run.gate == wanted {
+    run.gating.defaults = settings.defaults_after(run.gating.defaults.take(), analysis);
+    let wanted = Gate::of(analysis, &run.payload, run.gating.defaults.as_ref());
+    if run.gating.gate == wanted {
         return leave_trouble(draft);
     }
-    run.gate = wanted;
+    run.gating.gate = wanted;
     restart(draft, "GateChanged", "what is measured has changed: the pause begins anew");
 }
 
@@ -60,7 +65,7 @@ fn leave_trouble(draft: &mut Draft<'_>) {
     }
     let now = draft.inputs.now;
     if let Some(run) = draft.active_run_mut() {
-        run.troubled_until = now;
+        run.gating.troubled_until = now;
     }
     restart(draft, "TroubleOver", "the control group is well again: the pause begins anew");
 }

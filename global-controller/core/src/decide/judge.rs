@@ -21,11 +21,12 @@ pub(super) fn judge(draft: &mut Draft<'_>, which: Which) {
 
 fn judge_members(draft: &mut Draft<'_>, which: Which) {
     // A change of the mode does not stop what is under way.
-    let automatic = |run: &&Run| run.failure_rules.mode == RollbackMode::Automatic || run.stage == Stage::Finishing;
+    let automatic =
+        |run: &&Run| run.strategy.failure_rules.mode == RollbackMode::Automatic || run.stage == Stage::Finishing;
     let Some(run) = draft.run(which).filter(|run| run.judges()).filter(automatic).cloned() else { return };
     let Some(tally) = draft.tally(which) else { return };
     let (overdue, sick) = (tally.names(Place::Overdue), tally.names(Place::Sick));
-    let deadline = words::seconds(run.failure_rules.progress_deadline_seconds);
+    let deadline = words::seconds(run.strategy.failure_rules.progress_deadline_seconds);
     for name in overdue {
         let member = said(draft, &run, &name);
         let late = format!("not healthy within {deadline}");
@@ -91,7 +92,7 @@ fn over_budget(draft: &mut Draft<'_>) -> Option<String> {
     let given_back = draft.tally(Which::Latest)?.given_back();
     let begun = draft.state.begun().len();
     let run = draft.active_run()?;
-    if run.failures > run.failure_limit {
+    if run.failures > run.limits.failures {
         return Some(run.failures_worded());
     }
     let nobody = begun > 0 && given_back == begun;
@@ -101,11 +102,11 @@ fn over_budget(draft: &mut Draft<'_>) -> Option<String> {
 /// Ends the run when its gate has failed. With scope `Member` those whose own measurements failed return (rule 29).
 fn judge_gate(draft: &mut Draft<'_>) {
     // Those who return would no longer be judged when the run is, in a decision that comes after.
-    let judges = |run: &&Run| run.failure_rules.mode != RollbackMode::Manual;
+    let judges = |run: &&Run| run.strategy.failure_rules.mode != RollbackMode::Manual;
     let Some(run) = draft.active_run().filter(judges).filter(|_| !draft.more).cloned() else { return };
     let judged = Judgement::of(&draft.state, draft.inputs);
     let Some((judged, cause)) = judged.as_ref().and_then(|judged| Some((judged, judged.failure()?))) else { return };
-    if run.failure_rules.scope == RollbackScope::Member {
+    if run.strategy.failure_rules.scope == RollbackScope::Member {
         for name in &judged.failed_members {
             let member = trouble(name, draft.inputs.answer(name).map(|(_, report)| report));
             fail(draft, Which::Latest, &run, &member, "refused by its metric gate");
@@ -114,7 +115,7 @@ fn judge_gate(draft: &mut Draft<'_>) {
     if !draft.more {
         refuse(draft, "GateFailed", cause);
         if let Some(run) = draft.run_mut(Which::Latest) {
-            (run.refused_by, run.refused_on) = (RefusedBy::Gate, Some(judged.basis.clone()));
+            (run.refusal.by, run.refusal.basis) = (RefusedBy::Gate, Some(judged.basis.clone()));
         }
     }
 }
@@ -135,8 +136,8 @@ pub(super) fn give_up(draft: &mut Draft<'_>, stage: Stage) {
 /// Puts the revision into quarantine; everybody returns, or with scope `Member` those that fail.
 fn refuse(draft: &mut Draft<'_>, reason: &'static str, cause: &str) {
     let Some(run) = draft.active_run_mut() else { return };
-    run.refused_because = words::bounded(cause, words::MAX_MESSAGE_CHARS / 2);
-    let (number, revision, scope) = (run.number, run.revision.clone(), run.failure_rules.scope);
+    run.refusal.because = words::bounded(cause, words::MAX_MESSAGE_CHARS / 2);
+    let (number, revision, scope) = (run.number, run.revision.clone(), run.strategy.failure_rules.scope);
     let (stage, reason, what) = match scope {
         RollbackScope::Fleet => {
             (Stage::RollingBack, "RollbackStarted", "every touched member returns to what it ran before")

@@ -29,13 +29,17 @@ pub(super) fn proceed(draft: &mut Draft<'_>) {
 fn give_back(draft: &mut Draft<'_>) {
     let Some(run) = draft.state.rolling_back().cloned() else { return };
     let returns = draft.returns();
-    let limit = run.failure_rules.return_concurrency.of_rounded_up(returns.total()).max(1);
+    let limit = run.strategy.failure_rules.return_concurrency.of_rounded_up(returns.total()).max(1);
     let mut room = limit.saturating_sub(returns.count(Way::Returning) + returns.count(Way::Unheard));
-    for name in returns.names(Way::Untold) {
-        let silent = draft.inputs.is_silent(&name);
-        if (!silent && room == 0) || !draft.may_change(&name) {
-            continue;
+    let mut from = 0;
+    loop {
+        let ways: &[Way] = if room > 0 { &[Way::Untold, Way::UntoldSilent] } else { &[Way::UntoldSilent] };
+        let Some((position, name)) = draft.returns().next_in(ways, from) else { return };
+        if !draft.may_change(&name) {
+            return;
         }
+        from = position + 1;
+        let silent = draft.inputs.is_silent(&name);
         room -= usize::from(!silent);
         send_back(draft, &run, &name, silent);
     }
@@ -49,13 +53,13 @@ fn send_back(draft: &mut Draft<'_>, run: &Run, name: &str, silent: bool) {
 
 /// Ends the run when nobody is on the way any more.
 fn end_rollback(draft: &mut Draft<'_>) {
-    let returns = draft.returns();
-    let under_way = returns.count(Way::Untold) + returns.count(Way::Returning) + returns.count(Way::Unheard);
-    let (overdue, owed, returned) =
-        (returns.names(Way::Overdue), returns.names(Way::Owed), returns.count(Way::Returned));
-    if draft.more || under_way > 0 {
+    let (more, returns) = (draft.more, draft.returns());
+    if more || [Way::Untold, Way::UntoldSilent, Way::Returning, Way::Unheard].iter().any(|way| returns.count(*way) > 0)
+    {
         return;
     }
+    let (overdue, owed) = (returns.names(Way::Overdue), returns.names(Way::Owed));
+    let returned = returns.count(Way::Returned);
     let now = draft.inputs.now;
     let Some(run) = draft.run_mut(Which::Latest) else { return };
     run.finished_at = Some(now);
@@ -116,7 +120,7 @@ fn end_given_up(draft: &mut Draft<'_>) {
         "run {}: {} failed, {} allowed; {} healthy and keep revision {}, which is not rolled out again",
         run.number,
         words::members(run.failures),
-        run.failure_limit,
+        run.limits.failures,
         words::members(healthy),
         run.revision
     );

@@ -60,7 +60,7 @@ fn settled_record<'a>(draft: &Draft<'a>, run: &Run, name: &str) -> Option<(Membe
     // One that catches up with what was accepted before has another assignment by now, or gets one with this decision.
     let record = draft.state.members.get(name).filter(|record| record.run == run.number)?;
     let (assignment, report) = current_answer(run, name, record.stage, draft.inputs)?;
-    let min_ready_millis = run.failure_rules.min_ready_millis();
+    let min_ready_millis = run.strategy.failure_rules.min_ready_millis();
     // In a rollback nothing comes of it any more, so nobody is woken for it either.
     let counts = (draft.inputs.is_heard(name) && run.judges()) || min_ready_millis == 0;
     let next = next_record(record, (assignment, report), counts.then_some(min_ready_millis), draft.inputs.now);

@@ -10,8 +10,8 @@ use crate::{Inputs, Millis, RolloutState, Run};
 impl<'a> OpenGate<'a> {
     /// The background of a run on its way; none where none is asked for.
     pub fn in_background(run: &'a Run) -> Option<Self> {
-        let gate = run.gate.as_ref().filter(|gate| gate.pace.background && run.goes_forward())?;
-        let id = GateId { run: run.number, step: 0, began_at: run.background_since };
+        let gate = run.gating.gate.as_ref().filter(|gate| gate.pace.background && run.goes_forward())?;
+        let id = GateId { run: run.number, step: 0, began_at: run.gating.background_since };
         Some(Self { run, gate, id, ends_at: None, background: true })
     }
 
@@ -44,7 +44,7 @@ impl<'a> OpenGate<'a> {
 impl Run {
     /// The background begins, or begins anew: what it has counted so far speaks of something else.
     pub(crate) fn begin_background(&mut self, now: Millis) {
-        let background = self.gate.as_ref().is_some_and(|gate| gate.pace.background);
-        self.background_since = if background { now } else { 0 };
+        let background = self.gating.gate.as_ref().is_some_and(|gate| gate.pace.background);
+        self.gating.background_since = if background { now } else { 0 };
     }
 }

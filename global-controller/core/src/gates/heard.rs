@@ -84,7 +84,7 @@ impl Alarm {
     /// The alerts that fire of members since they were told to apply, or of the rollout since the run began; none if
     /// none does. What fired before is not the run's doing, and may be what it is to repair (rule 29).
     pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let rule = run.gate.as_ref().filter(|_| run.goes_forward())?.alerts.as_ref()?;
+        let rule = run.gating.gate.as_ref().filter(|_| run.goes_forward())?.alerts.as_ref()?;
         let told: BTreeMap<&str, Millis> = state
             .begun()
             .iter()

@@ -62,7 +62,7 @@ impl<'a> OpenGate<'a> {
             MemberStage::Healthy { since }
                 if inputs.reachability(name) == Reachability::Reachable && !is_idle(name) =>
             {
-                Some((name.as_str(), since.max(self.run.troubled_until)))
+                Some((name.as_str(), since.max(self.run.gating.troubled_until)))
             }
             _ => None,
         };

@@ -3,7 +3,7 @@
 
 use super::due::filled;
 use super::{Ask, Condition, DueMeasurements, GateId, Metric, Rule, SUCCESS_RATE, Sample, SampleKey, Template, Whom};
-use crate::campaign::Trial;
+use crate::run::Trial;
 use crate::{Inputs, Millis, Run};
 
 /// Seconds that the trial looks back: several scrapes of a slow Prometheus.
@@ -24,7 +24,7 @@ pub(crate) struct OpenTrial<'a> {
 impl<'a> OpenTrial<'a> {
     /// The trial of a run; none while none is under way.
     pub fn of(run: &'a Run) -> Option<Self> {
-        let Trial::UnderWay { member, since } = &run.trial else { return None };
+        let Trial::UnderWay { member, since } = &run.gating.trial else { return None };
         run.goes_forward().then_some(())?;
         Some(Self { run, member, since: *since, total: total(run)? })
     }
@@ -57,7 +57,7 @@ impl<'a> OpenTrial<'a> {
 
     fn ask(&self, inputs: &Inputs) -> Ask {
         let query = filled(self.total, self.run, (inputs, Some(self.member)), WINDOW_SECONDS);
-        let source = self.run.gate.as_ref().map(|gate| gate.source.clone()).unwrap_or_default();
+        let source = self.run.gating.gate.as_ref().map(|gate| gate.source.clone()).unwrap_or_default();
         Ask {
             key: self.key(),
             gate: self.gate(),
@@ -80,7 +80,7 @@ fn presence(total: &Template) -> Rule {
 
 /// The query for all requests of a run's success rate. What asks for the revision finds nothing before it is there.
 fn total(run: &Run) -> Option<&Template> {
-    let total = run.gate.as_ref()?.metrics.iter().find_map(|metric| match &metric.rule {
+    let total = run.gating.gate.as_ref()?.metrics.iter().find_map(|metric| match &metric.rule {
         Rule::SuccessRate { total, .. } => Some(total),
         _ => None,
     });
@@ -90,7 +90,7 @@ fn total(run: &Run) -> Option<&Template> {
 impl Run {
     /// True if there is a query to be tried before the first member is changed: one that a pause will ask.
     pub(crate) fn can_try_gate(&self) -> bool {
-        let has_pause = self.soak_seconds > 0 || self.steps.iter().any(|step| step.pause_seconds > 0);
+        let has_pause = self.strategy.soak_seconds > 0 || self.strategy.steps.iter().any(|step| step.pause_seconds > 0);
         has_pause && total(self).is_some()
     }
 }

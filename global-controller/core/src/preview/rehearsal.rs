@@ -44,7 +44,7 @@ impl Rehearsal {
     pub(super) fn of(run: &Run, (members, end): (&[String], usize), most: usize, inputs: &Inputs) -> Option<Self> {
         let mut run = run.clone();
         let measured = |gate: &&mut Gate| !gate.metrics.is_empty();
-        let gate = run.gate.as_mut().filter(measured)?;
+        let gate = run.gating.gate.as_mut().filter(measured)?;
         // Which alerts fired then nobody has kept.
         let has_alerts = gate.alerts.take().is_some();
         // What comes before and after is not looked at.
@@ -70,7 +70,7 @@ impl Rehearsal {
     /// A copy with so few measurements, further apart, if there would be more.
     pub(super) fn in_at_most(mut self, most: u32) -> Self {
         let least = self.pause_seconds().div_ceil(most.max(1));
-        if let Some(gate) = &mut self.campaign.run.gate {
+        if let Some(gate) = &mut self.campaign.run.gating.gate {
             gate.pace.interval_seconds = gate.pace.interval_seconds.max(least);
         }
         self
@@ -83,7 +83,7 @@ impl Rehearsal {
 
     /// Seconds between two measurements.
     pub fn interval_seconds(&self) -> u32 {
-        self.campaign.run.gate.as_ref().map_or(0, |gate| gate.pace.interval_seconds)
+        self.campaign.run.gating.gate.as_ref().map_or(0, |gate| gate.pace.interval_seconds)
     }
 
     /// The interval before the measurements were put further apart, if they were.
@@ -93,13 +93,13 @@ impl Rehearsal {
 
     /// True if a query is about the revision.
     pub fn names_revision(&self) -> bool {
-        let metrics = self.campaign.run.gate.iter().flat_map(|gate| &gate.metrics);
+        let metrics = self.campaign.run.gating.gate.iter().flat_map(|gate| &gate.metrics);
         metrics.flat_map(|metric| metric.rule.templates()).any(Template::names_revision)
     }
 
     /// True if agents ask in it, each the Prometheus beside it, which the hub can't reach.
     pub fn is_asked_by_members(&self) -> bool {
-        self.campaign.run.gate.as_ref().is_some_and(|gate| !gate.from.is_hub())
+        self.campaign.run.gating.gate.as_ref().is_some_and(|gate| !gate.from.is_hub())
     }
 
     /// True if the gate looks at alerts, which play no part here.
@@ -164,7 +164,7 @@ impl Rehearsal {
         let mut run = self.campaign.run.clone();
         let clock = Clock::Running { ends_at: began_at + i64::from(run.pause_seconds()) * 1000 };
         run.stage = if run.in_last_step() { Stage::Soaking(clock) } else { Stage::Pausing(clock) };
-        (run.started_at, run.gate_began_at) = (began_at, began_at);
+        (run.started_at, run.gating.began_at) = (began_at, began_at);
         let healthy = MemberRecord { stage: MemberStage::Healthy { since: began_at }, ..MemberRecord::new(run.number) };
         state.members = self.campaign.begun().iter().map(|name| (name.clone(), healthy.clone())).collect();
         state.latest = Some(Campaign { run, ..self.campaign.clone() });

@@ -138,7 +138,7 @@ fn add_silent(view: &View<'_>, list: &mut List) {
     let Some(tally) = view.picture.tally(Which::Latest) else { return };
     let mut silent = tally.names(Place::SilentAssigned);
     silent.extend(tally.names(Place::SilentUnassigned));
-    let borne = |run: &Run| run.stage == Stage::Succeeded || silent.len() <= run.unreachable_limit;
+    let borne = |run: &Run| run.stage == Stage::Succeeded || silent.len() <= run.limits.unreachable;
     if view.state().run().is_some_and(borne) {
         let owed: BTreeSet<&String> = view.owed().into_iter().collect();
         let names: Vec<&String> = silent.iter().filter(|name| owed.contains(name)).collect();

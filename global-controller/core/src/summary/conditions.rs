@@ -115,26 +115,27 @@ fn degraded_run(view: &View<'_>) -> ConditionFact {
     let (number, revision) = (run.number, &run.revision);
     match run.stage {
         Stage::RollingBack => {
-            let text = format!("run {number} to revision {revision} is rolling back: {}", run.refusal());
+            let text = format!("run {number} to revision {revision} is rolling back: {}", run.refusal_worded());
             fact("Degraded", Some(true), "RollingBack", &text)
         }
         Stage::RolledBack => {
-            let text = format!("run {number} to revision {revision} was rolled back: {}", run.refusal());
+            let text = format!("run {number} to revision {revision} was rolled back: {}", run.refusal_worded());
             fact("Degraded", Some(true), rolled_back(run), &text)
         }
         Stage::Failed => {
             let text = format!(
                 "run {number} to revision {revision} was rolled back, and not every member is back: {}",
-                run.refusal()
+                run.refusal_worded()
             );
             fact("Degraded", Some(true), "RollbackIncomplete", &text)
         }
         Stage::Finishing | Stage::GivenUp => {
-            let text = format!("run {number} to revision {revision}: {}", run.refusal());
+            let text = format!("run {number} to revision {revision}: {}", run.refusal_worded());
             fact("Degraded", Some(true), "TooManyFailed", &text)
         }
         _ if run.failures > 0 => {
-            let text = format!("{} of {} allowed failures: {}", run.failures, run.failure_limit, words::list(&failed));
+            let text =
+                format!("{} of {} allowed failures: {}", run.failures, run.limits.failures, words::list(&failed));
             fact("Degraded", Some(true), "MembersFailed", &text)
         }
         _ if !drifted.is_empty() => {
@@ -203,12 +204,12 @@ fn complete(view: &View<'_>) -> ConditionFact {
 
 /// The end of the run, as a word for programs.
 fn rolled_back(run: &Run) -> &'static str {
-    if run.aborted_by.is_some() { "Aborted" } else { "RolledBack" }
+    if run.refusal.aborted_by.is_some() { "Aborted" } else { "RolledBack" }
 }
 
 /// The person who aborted the run, in words: ", aborted by alice", or nothing.
 fn aborted(run: &Run) -> String {
-    run.aborted_by.as_ref().map(|who| format!(", aborted by {who}")).unwrap_or_default()
+    run.refusal.aborted_by.as_ref().map(|who| format!(", aborted by {who}")).unwrap_or_default()
 }
 
 fn fact(kind: &'static str, status: Option<bool>, reason: &str, message: &str) -> ConditionFact {

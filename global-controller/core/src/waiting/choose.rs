@@ -98,7 +98,7 @@ fn rollback(picture: &Picture<'_>, rollout: Option<&Rollout>) -> Option<WaitingO
     if wanted.is_some_and(|wanted| wanted.revision != run.revision) {
         return Some(WaitingOn::RollbackFirst { returned, touched });
     }
-    Some(WaitingOn::Rollback { members: on_their_way_back(picture), because: run.refusal(), returned, touched })
+    Some(WaitingOn::Rollback { members: on_their_way_back(picture), because: run.refusal_worded(), returned, touched })
 }
 
 fn on_their_way_back(picture: &Picture<'_>) -> ShortList<MemberTrouble> {
@@ -112,7 +112,7 @@ fn catch_up(picture: &Picture<'_>, rollout: &Rollout, run: &Run) -> Option<Waiti
     let pending = latest.pending(&state.members);
     if !run.catches_up() {
         let members = latest.given_back(&state.members).into_iter().map(str::to_owned).collect();
-        let (failures, allowed) = (run.failures, run.failure_limit);
+        let (failures, allowed) = (run.failures, run.limits.failures);
         return Some(WaitingOn::CatchUpHeld { failures, allowed, members, pending: pending.len() });
     }
     if pending.is_empty() {
@@ -143,7 +143,7 @@ pub(crate) fn catch_up_hold(picture: &Picture<'_>, waiting: Option<&WaitingOn>) 
     let (run, records) = (&campaign.run, &picture.state.members);
     if !run.catches_up() {
         let members = campaign.given_back(records).into_iter().map(str::to_owned).collect();
-        let (failures, allowed, pending) = (run.failures, run.failure_limit, campaign.untold(records).len());
+        let (failures, allowed, pending) = (run.failures, run.limits.failures, campaign.untold(records).len());
         return Some(WaitingOn::LateCatchUpHeld { failures, allowed, members, pending });
     }
     let of = |place| picture.troubles(Which::CatchUp, place);
@@ -172,7 +172,7 @@ fn finishing(picture: &Picture<'_>, run: &Run) -> WaitingOn {
     ];
     let troubles = places.into_iter().map(|place| picture.troubles(Which::Latest, place));
     let members = troubles.fold(ShortList::default(), ShortList::and);
-    WaitingOn::Finishing { members, because: run.refusal() }
+    WaitingOn::Finishing { members, because: run.refusal_worded() }
 }
 
 fn quarantined(picture: &Picture<'_>, payload: &Payload) -> WaitingOn {
@@ -189,9 +189,9 @@ fn quarantined(picture: &Picture<'_>, payload: &Payload) -> WaitingOn {
     }
     if run.stage == Stage::GivenUp {
         let kept = state.planned().iter().filter(|name| state.stage_of(name).is_assigned()).count();
-        return WaitingOn::TooManyFailed { because: run.refusal(), kept, brought };
+        return WaitingOn::TooManyFailed { because: run.refusal_worded(), kept, brought };
     }
-    WaitingOn::Quarantined { brought, because: run.refusal() }
+    WaitingOn::Quarantined { brought, because: run.refusal_worded() }
 }
 
 fn before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> WaitingOn {
@@ -253,7 +253,7 @@ fn stopped_by_members(picture: &Picture<'_>, which: Which, run: &Run) -> Option<
     if let Some(members) = some(picture.troubles(which, Place::Unhealthy)) {
         return Some(WaitingOn::MemberUnhealthy { members });
     }
-    let (members, allowed) = (picture.names(which, Place::SilentAssigned), run.unreachable_limit);
+    let (members, allowed) = (picture.names(which, Place::SilentAssigned), run.limits.unreachable);
     (members.len() > allowed).then(|| unreachable(picture, members, allowed))
 }
 
@@ -274,7 +274,7 @@ fn some<T>(members: ShortList<T>) -> Option<ShortList<T>> {
 }
 
 fn overdue(members: ShortList<MemberTrouble>, run: &Run) -> Option<WaitingOn> {
-    let deadline_seconds = run.failure_rules.progress_deadline_seconds;
+    let deadline_seconds = run.strategy.failure_rules.progress_deadline_seconds;
     some(members).map(|members| WaitingOn::DeadlinePassed { members, deadline_seconds })
 }
 
@@ -358,7 +358,7 @@ fn unreachable(picture: &Picture<'_>, members: ShortList<String>, allowed: usize
 
 /// The wait because nobody in the waves begun is healthy and heard, so that nobody can tell how it goes.
 fn nobody_to_tell(picture: &Picture<'_>, run: &Run) -> Option<WaitingOn> {
-    let (allowed, evident) = (run.unreachable_limit, picture.count(Place::Evident));
+    let (allowed, evident) = (run.limits.unreachable, picture.count(Place::Evident));
     let silent = picture.count(Place::SilentAssigned) + picture.count(Place::SilentUnassigned);
     if silent > 0 && (evident == 0 || silent > allowed) {
         let names = |place| picture.names(Which::Latest, place);
@@ -422,7 +422,7 @@ fn not_healthy_yet(picture: &Picture<'_>, run: &Run, members: ShortList<MemberTr
         fails_unless_healthy(run, &member.name, record, inputs)
     };
     let until = members.first.iter().filter_map(deadline).filter(|at| *at > inputs.now).min();
-    let goes_back = run.failure_rules.mode == RollbackMode::Automatic;
+    let goes_back = run.strategy.failure_rules.mode == RollbackMode::Automatic;
     WaitingOn::MemberHealth { members, until, goes_back }
 }
 

@@ -103,11 +103,11 @@ fn step_break(fleet: &Fleet, before: &RolloutState, after: &RolloutState, propos
     if old.number != new.number || !(goes_on || new.step > old.step) {
         return None;
     }
-    let paused = matches!(old.stage, Stage::Pausing(_)) && old.steps.get(old.step).is_some();
+    let paused = matches!(old.stage, Stage::Pausing(_)) && old.strategy.steps.get(old.step).is_some();
     if paused && proposal.stage_age < PAUSE_UNITS {
         return Some(format!("a pause of {} units ended after {}", PAUSE_UNITS, proposal.stage_age));
     }
-    if !paused && new.step > old.step && old.steps[old.step].pause_seconds > 0 {
+    if !paused && new.step > old.step && old.strategy.steps[old.step].pause_seconds > 0 {
         return Some("a step ended without its pause".to_owned());
     }
     let (mut healthy, mut failed, mut silent) = (0, 0, 0);

@@ -360,8 +360,8 @@ fn earlier(at: Millis) -> Millis {
 fn shift_state(state: &mut RolloutState, moves_clocks: bool) {
     state.header.decided_at = earlier(state.header.decided_at);
     if let Some(run) = state.latest.as_mut().map(|latest| &mut latest.run) {
-        run.gate_began_at = earlier(run.gate_began_at);
-        run.gate_ended_at = earlier(run.gate_ended_at);
+        run.gating.began_at = earlier(run.gating.began_at);
+        run.gating.ended_at = earlier(run.gating.ended_at);
         match &mut run.stage {
             Stage::Pausing(Clock::Running { ends_at }) | Stage::Soaking(Clock::Running { ends_at }) if moves_clocks => {
                 *ends_at = earlier(*ends_at);

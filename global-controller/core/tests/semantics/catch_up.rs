@@ -194,7 +194,7 @@ fn semantics_35_who_fails_at_it_returns_alone_and_over_budget_it_holds() {
     }
     world.finish();
     let late = world.state.catch_up.clone().unwrap();
-    assert!(late.run.failures > late.run.failure_limit, "{late:?}");
+    assert!(late.run.failures > late.run.limits.failures, "{late:?}");
     for member in ["m05", "m06", "m07"] {
         assert_eq!(world.agents[member].runs, Some(images("v1")), "{member}");
     }

@@ -9,7 +9,7 @@ fn fleet(count: usize, limit: Option<&str>, steps: &str) -> World {
 }
 
 fn flux_limit(world: &World) -> usize {
-    world.state.run().map_or(0, |run| run.flux_limit)
+    world.state.run().map_or(0, |run| run.limits.flux)
 }
 
 #[test]

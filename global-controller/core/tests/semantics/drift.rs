@@ -449,7 +449,7 @@ fn semantics_22_records_of_older_versions_repair_drift() {
     record["standing"].as_object_mut().unwrap().remove("onDrift");
     let (run, record): (Run, MemberRecord) =
         (serde_json::from_value(run).unwrap(), serde_json::from_value(record).unwrap());
-    assert_eq!((run.on_drift, record.standing.on_drift), (OnDrift::Repair, OnDrift::Repair));
+    assert_eq!((run.strategy.on_drift, record.standing.on_drift), (OnDrift::Repair, OnDrift::Repair));
 }
 
 const GIT: &str = "Deployment checkout belongs to Flux's Kustomization apps/shop: it needs spec.ignore";

@@ -22,7 +22,7 @@ fn fleet(count: usize, max_failures: &str) -> World {
 }
 
 fn failure_limit(world: &World) -> usize {
-    world.state.run().map_or(0, |run| run.failure_limit)
+    world.state.run().map_or(0, |run| run.limits.failures)
 }
 
 fn clusters(world: &World) -> Vec<String> {

@@ -63,7 +63,7 @@ fn a_damaged_run_is_found() {
     };
     let mut world = sound();
     let run = &mut world.state.latest.as_mut().unwrap().run;
-    run.steps = vec![run.steps[0], step(20, run.steps[0])];
+    run.strategy.steps = vec![run.strategy.steps[0], step(20, run.strategy.steps[0])];
     assert_eq!(lint(&world.state, &world.inputs()), ["weights decrease"]);
 }
 
@@ -175,9 +175,9 @@ fn run(decision: &mut Decision) -> &mut rollout_core::Run {
 fn orders_that_break_a_limit_or_the_quarantine_are_found() {
     let soft = |damage: fn(&mut World, &mut Decision)| findings_in_orders(|_| {}, damage);
     assert_eq!(soft(|_, _| {}), [""; 0]);
-    assert_eq!(soft(|_, decision| run(decision).flux_limit = 1), ["2 in flux, 1 allowed"]);
+    assert_eq!(soft(|_, decision| run(decision).limits.flux = 1), ["2 in flux, 1 allowed"]);
     assert_eq!(
-        soft(|_, decision| run(decision).failure_rules.tolerance = crds::FailureTolerance::Strict),
+        soft(|_, decision| run(decision).strategy.failure_rules.tolerance = crds::FailureTolerance::Strict),
         ["2 may have failed, 0 allowed, and the tolerance is Strict"]
     );
     assert_eq!(soft(|world, _| world.silence("m01")), ["1 assigned and silent, 0 allowed, and the run goes on"]);

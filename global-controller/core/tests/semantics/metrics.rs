@@ -279,7 +279,7 @@ fn semantics_26_what_comes_from_the_configuration_is_pinned_at_the_start() {
     world.gates.sources = vec!["new".to_owned()];
     let lines = world.rest();
     assert_eq!(events(&lines, "GateChanged"), Vec::<String>::new());
-    assert_eq!(world.state.run().unwrap().gate.as_ref().unwrap().source, "central");
+    assert_eq!(world.state.run().unwrap().gating.gate.as_ref().unwrap().source, "central");
     world.says("success-rate", Some("m1"), of_thousand(999.0));
     world.pass(60);
     assert_eq!(world.reason(), "done");

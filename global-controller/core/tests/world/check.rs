@@ -102,8 +102,9 @@ impl World {
         let (Stage::Pausing(clock) | Stage::Soaking(clock)) = before.stage else { return };
         let advanced = after.goes_forward() && after.step > before.step || after.stage == Stage::Succeeded;
         let as_before = before.number == after.number
-            && (&before.steps, before.soak_seconds, &before.gate) == (&after.steps, after.soak_seconds, &after.gate);
-        if !(advanced && as_before && before.gate.is_some()) {
+            && (&before.strategy.steps, before.strategy.soak_seconds, &before.gating.gate)
+                == (&after.strategy.steps, after.strategy.soak_seconds, &after.gating.gate);
+        if !(advanced && as_before && before.gating.gate.is_some()) {
             return;
         }
         let ends_at = match clock {
@@ -111,14 +112,14 @@ impl World {
             // It runs on in this very decision.
             Clock::Stopped { .. } => self.now,
         };
-        let gate = GateId { run: before.number, step: before.step, began_at: before.gate_began_at };
+        let gate = GateId { run: before.number, step: before.step, began_at: before.gating.began_at };
         let heard = |member: &String| {
             matches!(self.state.stage_of(member), MemberStage::Healthy { .. })
                 && !self.state.members[member].idle
                 && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
         };
         let counts = |key: &SampleKey| key.member.as_ref().is_none_or(heard);
-        let Some(wanted) = &before.gate else { return };
+        let Some(wanted) = &before.gating.gate else { return };
         if let Some(rule) = &wanted.alerts {
             self.check_alerts(before, rule, heard);
         }
@@ -249,7 +250,7 @@ fn check_summary(state: &RolloutState, desired: &DesiredState, summary: &Summary
     assert!((told..=told + counts.owed).contains(&counts.assigned), "{counts:?}");
     assert!(counts.unreachable <= counts.total, "{counts:?}");
     assert!((0..=100).contains(&status.weight), "weight {}", status.weight);
-    let step_limit = state.run().map_or(0, |run| run.steps.len() + 1);
+    let step_limit = state.run().map_or(0, |run| run.strategy.steps.len() + 1);
     assert!(usize::try_from(status.step).is_ok_and(|step| step <= step_limit), "step {} of {step_limit}", status.step);
     assert!(status.step_summary.len() <= 16 && status.healthy_summary.len() <= 40, "{status:?}");
     if let Some(waiting) = &status.waiting_on {

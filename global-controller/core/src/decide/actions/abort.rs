@@ -29,8 +29,8 @@ pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdic
     draft.state.header.hold = None;
     judge::give_up(draft, Stage::RollingBack);
     if let Some(run) = draft.run_mut(Which::Latest) {
-        run.aborted_by = Some(action.spec.who.clone());
-        run.aborted_amid = amid;
+        run.refusal.aborted_by = Some(action.spec.who.clone());
+        run.refusal.aborted_amid = amid;
     }
     let follows = format!(
         "every touched member returns to what it ran before, and revision {revision} is not rolled out again unless it is retried"

@@ -167,7 +167,7 @@ pub(in crate::decide) fn try_again(draft: &mut Draft<'_>, which: Which, rollout:
 /// itself also those that have failed.
 fn held(draft: &mut Draft<'_>, run: &Run) -> Vec<String> {
     let Some(tally) = draft.tally(Which::Latest) else { return Vec::new() };
-    let places = match run.failure_rules.mode {
+    let places = match run.strategy.failure_rules.mode {
         RollbackMode::Manual => &[Place::OwnedByGit, Place::Overdue, Place::Sick][..],
         RollbackMode::Automatic => &[Place::OwnedByGit],
     };
