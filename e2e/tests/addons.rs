@@ -8,7 +8,6 @@
 mod common;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use crds::Phase;
 use e2e::harness::TestFolder;
@@ -16,7 +15,6 @@ use e2e::kubectl::Kubectl;
 use e2e::playground::{Options, Playground};
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use tokio::process::Command;
 
 use common::{apply, down, until, up};
 

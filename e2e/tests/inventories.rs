@@ -8,7 +8,7 @@
 #[path = "clusters/common/mod.rs"]
 mod common;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,7 +19,6 @@ use e2e::playground::{Options, Playground};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use serde_json::{Value, json};
-use tokio::process::Command;
 
 /// A cluster that an inventory has, and the member that it becomes.
 struct Registered {

@@ -165,6 +165,7 @@ impl<'a> Driver<'a> {
         let resync = *resync_at <= now || silent_at.is_some_and(|at| at <= now);
         if resync {
             *resync_at = now + RESYNC_EVERY;
+            self.decided.clear();
         }
         let mut uids = self.concerned(dirty, resync);
         uids.extend(self.due.iter().filter(|(_, at)| **at <= now).map(|(uid, _)| uid.clone()));

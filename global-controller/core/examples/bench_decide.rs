@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, Outcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
     Claims, Command, Decider, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, News,
-    Reachability, RolloutState, Samples, Stage, lint, validate,
+    Reachability, Recovery, RolloutState, Samples, Stage, lint, validate,
 };
 
 const SPEC: &str = r#"{
@@ -66,7 +66,7 @@ impl Fleet {
             hub_fresh: true,
             judging_since: 0,
             hub: HubFacts::default(),
-            recovery: None,
+            recovery: Some(Arc::new(Recovery { epoch: 1, ..Recovery::default() })),
         };
         let state = RolloutState::new("checkout", "u");
         Self {

@@ -161,6 +161,11 @@ struct Memory {
 }
 
 impl Decider {
+    /// True if the next decision looks only at those who have reported, should nothing else be new.
+    pub fn remembers(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Decides what to do next. Between two calls the decision before was committed, or there was nothing to commit.
     pub fn decide(&mut self, state: &RolloutState, inputs: &Inputs, news: News) -> Decision {
         let inputs = inputs.not_before(state.header.decided_at);
@@ -199,7 +204,7 @@ fn is_calm(state: &RolloutState, inputs: &Inputs) -> bool {
     let wanted = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
     let skips = wanted.is_some_and(|payload| payload.content.if_missing() == IfMissing::Skip);
     let under_way = !skips && state.run().is_some_and(|run| !run.is_over());
-    let undisturbed = inputs.actions.is_empty() && inputs.recovery.is_none() && inputs.hub.rewound.is_none();
+    let undisturbed = inputs.actions.is_empty() && inputs.hub.rewound.is_none();
     under_way && undisturbed && state.header.hold.is_none() && state.header.contested_with.is_empty()
 }
 

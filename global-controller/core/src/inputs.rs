@@ -46,7 +46,7 @@ pub struct Inputs {
     pub judging_since: Millis,
     /// The facts about the hub, beside the rollout's own object.
     pub hub: HubFacts,
-    /// The sources that tell of runs which the store may not know; none in a store that was never lost nor went back.
+    /// The sources that tell of runs which the store may not know. A store that began empty has them too, for good.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Arc<Recovery>>,
 }
@@ -158,7 +158,11 @@ impl Inputs {
 
     /// True if nothing but the time, reports and assignments is other than in the inputs before.
     pub fn brings_only_reports(&self, before: &Self) -> bool {
-        let others = |inputs: &Self| Self { now: 0, reports: Map::new(), assignments: Map::new(), ..inputs.clone() };
+        let others = |inputs: &Self| {
+            // The status changes all the time, and is read only when one of these two asks for an adoption.
+            let recovery = inputs.recovery.as_ref().map(|recovery| (recovery.epoch, recovery.assignments.clone()));
+            (recovery, Self { now: 0, reports: Map::new(), assignments: Map::new(), recovery: None, ..inputs.clone() })
+        };
         others(self) == others(before)
     }
 

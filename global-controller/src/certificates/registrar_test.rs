@@ -236,6 +236,7 @@ async fn an_authority_that_could_not_be_published_is_published_at_the_next_look(
     hub.namespace().put(secret);
     hub.namespace().fault = Some(("PATCH", StatusCode::INTERNAL_SERVER_ERROR));
     registrar.look().await.unwrap_err();
+    assert_eq!(issue(&registrar).authorities, new, "members hear of it meanwhile");
     hub.namespace().fault = None;
     registrar.look().await.unwrap();
     assert_eq!(hub.published()["ca.crt"], new);

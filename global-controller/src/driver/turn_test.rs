@@ -156,3 +156,15 @@ async fn semantics_43_neither_a_deposed_leader_nor_a_list_of_an_earlier_term_cal
     assert_eq!(scene.keys(keys::HUB).await, [""; 0]);
     scene.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_decider_remembers_in_a_store_that_began_empty_as_every_store_does() {
+    let scene = scene(&json!({})).await;
+    scene.put(keys::RECOVERY, &RecoveryRecord { epoch: EPOCH, cause: Cause::Rebuilt, at: 1, open: false }).await;
+    settle(&scene).await;
+    let mut driver = driver(&scene);
+    turn(&mut driver).await;
+    assert!(driver.decided["u"].decider.remembers());
+    drop(driver);
+    scene.close().await;
+}

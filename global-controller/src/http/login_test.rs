@@ -95,7 +95,7 @@ async fn a_verdict_spares_the_hub_for_a_while_and_then_counts_no_more() {
     assert_eq!(both().await, [401, 200]);
     users.break_down();
     let_verdicts_expire(&login);
-    assert!(!both().await.contains(&200), "a hub that can't be asked lets nobody in");
+    assert_eq!(both().await, [502, 502], "an outage lets nobody in, and calls no token wrong");
 }
 
 #[tokio::test]

@@ -19,6 +19,8 @@ const MAX_ASSIGNMENTS: usize = 8;
 const MAX_WORKLOAD_BYTES: usize = 253;
 /// Overrides of a rollout, as the schema says.
 const MAX_OVERRIDES: usize = 32;
+/// Most conditions of health, and the characters of each part of one.
+const MAX_HEALTH_CHECKS: (usize, usize) = (32, 1024);
 /// Longest fields of one object as JSON: those of a rollout, images, and the object's names.
 const MAX_FIELDS_BYTES: usize = 32 * 1024;
 /// Runs by which a member may be ahead of the status on the hub, which is written within seconds.
@@ -115,6 +117,7 @@ pub(crate) fn check(assignment: &RolloutAssignment) -> Result<(), Refusal> {
         && spec.workload.as_ref().is_none_or(|workload| {
             workload.namespace.len() <= MAX_NAME_BYTES && workload.name.len() <= MAX_WORKLOAD_BYTES
         })
+        && spec.stands_for.as_ref().is_none_or(|stands_for| stands_for.name.len() <= MAX_WORKLOAD_BYTES)
         && spec.manifests.as_ref().is_none_or(is_bounded)
         && [&spec.rollout.uid, &spec.revision.0].iter().all(|it| it.len() <= reports::MAX_HASH_BYTES)
         && spec.expected_hash.as_ref().is_none_or(|hash| hash.len() <= reports::MAX_HASH_BYTES)
@@ -136,6 +139,11 @@ fn is_bounded(manifests: &AssignedManifests) -> bool {
     // Plain data: there is nothing in it that can't be written as JSON.
     let bytes = |fields: &crds::AssignedFields| serde_json::to_string(fields).map_or(0, |json| json.len());
     manifests.hash.len() <= reports::MAX_HASH_BYTES
+        && manifests.health_check_exprs.len() <= MAX_HEALTH_CHECKS.0
+        && manifests.health_check_exprs.iter().all(|check| {
+            let texts = [&check.api_version, &check.kind, &check.current, &check.in_progress, &check.failed];
+            texts.iter().all(|text| text.chars().count() <= MAX_HEALTH_CHECKS.1)
+        })
         && manifests.overrides.len() <= MAX_OVERRIDES
         && manifests.fields.as_ref().is_none_or(|fields| bytes(fields) <= MAX_FIELDS_BYTES)
 }

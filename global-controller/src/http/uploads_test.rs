@@ -121,13 +121,20 @@ fn semantics_45_the_texts_of_an_upload_that_come_back_in_decisions_have_a_maximu
         ("spec.previous.uid", 64),
         ("spec.previous.snapshot", 64),
         ("spec.previous.images.app", 512),
+        ("spec.standsFor.name", 253),
         ("status.message", 1024),
     ];
     let sound = set(held("m1"), "spec.previous", json!({"uid": "w", "images": {}, "healthy": true}));
     let sound = set(sound, "spec.workload", rollout()["spec"]["workload"].clone());
+    let sound = set(sound, "spec.standsFor", json!({"member": "m1", "rollout": "checkout", "name": "checkout"}));
     let fits = |path: &str, bytes: usize| {
         check(&serde_json::from_value(set(sound.clone(), path, "x".repeat(bytes))).unwrap()).is_ok()
     };
     let wrong = limits.into_iter().filter(|(path, most)| !fits(path, *most) || fits(path, most + 1));
     assert_eq!(wrong.map(|(path, _)| path).collect::<Vec<_>>(), [""; 0]);
+    for (count, chars, fits) in [(32, 1024, true), (33, 1, false), (1, 1025, false)] {
+        let checks = vec![json!({"apiVersion": "v1", "current": "x".repeat(chars)}); count];
+        let upload = set(sound.clone(), "spec.manifests", json!({"hash": "h", "healthCheckExprs": checks}));
+        assert_eq!(check(&serde_json::from_value(upload).unwrap()).is_ok(), fits, "{count} of {chars}");
+    }
 }

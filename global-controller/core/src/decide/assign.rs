@@ -131,7 +131,7 @@ fn apply(draft: &mut Draft<'_>, which: Which, rollout: &Rollout, run: &Run, (rea
 /// Writes the assignments anew that say something else beside their payload than is wanted by now: it follows the
 /// specification, and the end of the run, while the assignment is out.
 pub(super) fn follow_standing(draft: &mut Draft<'_>, which: Which) {
-    let Some(run) = draft.run(which).filter(|_| !draft.more).cloned() else { return };
+    let Some(run) = draft.run(which).cloned() else { return };
     let outdated = |(name, record): (&String, &MemberRecord)| {
         let (intent, standing) = wanted_standing(draft, &run, name, record)?;
         (standing != record.standing && has_order(draft, name, record, intent)).then(|| (name.clone(), standing))
@@ -142,8 +142,12 @@ pub(super) fn follow_standing(draft: &mut Draft<'_>, which: Which) {
     } else {
         draft.concerned().filter_map(outdated).collect()
     };
+    if draft.more {
+        // The next decision may look at those alone who have news.
+        return draft.left.extend(outdated.into_iter().map(|(name, _)| name));
+    }
     for (name, standing) in outdated {
-        if draft.may_change(&name) {
+        if draft.may_settle(&name) {
             assignment::repeat(draft, &name, standing);
         }
     }

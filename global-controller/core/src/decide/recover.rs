@@ -55,7 +55,8 @@ fn revive(draft: &mut Draft<'_>) {
 /// Adopts what is left of a run after the store was lost or went back, and gives members their assignments again under
 /// the store's new epoch (rule 42). True: that is all that this decision does, and there is more.
 pub(super) fn learn(draft: &mut Draft<'_>) -> bool {
-    let Some(recovery) = draft.inputs.recovery.as_deref() else { return false };
+    // Reports bring nothing to learn, and nothing was left of it when everybody was last looked at.
+    let Some(recovery) = draft.inputs.recovery.as_deref().filter(|_| draft.news.is_none()) else { return false };
     if is_needed(&draft.state, recovery) {
         draft.state = adopt(&draft.state, recovery, draft.inputs);
         announce(draft);

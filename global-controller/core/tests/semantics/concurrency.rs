@@ -98,3 +98,15 @@ fn semantics_12_a_member_in_flux_of_a_superseded_run_does_not_keep_the_fix_from_
     world.answer("m1", Outcome::Observed);
     assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v2, previous v1"], "m2 hangs in a later wave");
 }
+
+#[test]
+fn semantics_17_a_new_deadline_reaches_more_members_in_flux_than_one_decision_may_change() {
+    let mut world = fleet(70, Some("'100%'"), "[{setWeight: 100}]");
+    let decide_all = |world: &mut World| while !world.decide().is_empty() || world.more {};
+    decide_all(&mut world);
+    world.obey_all();
+    decide_all(&mut world);
+    world.edit(|spec| spec.deadline_seconds = Some(77));
+    decide_all(&mut world);
+    assert_eq!(world.assignments.values().filter(|assignment| assignment.spec.deadline_seconds == 77).count(), 70);
+}

@@ -216,7 +216,7 @@ impl World {
             hub_fresh: self.hub_fresh,
             judging_since: self.judging_since,
             hub: self.hub.facts(),
-            recovery: self.recovery().map(Arc::new),
+            recovery: Some(Arc::new(self.recovery())),
         }
     }
 
@@ -258,12 +258,15 @@ impl World {
     pub fn commit(&mut self, decision: Decision) {
         self.generation += 1;
         let fence = Fence { epoch: self.epoch, generation: self.generation };
+        self.check_decider(&decision);
         self.check_replay(&decision, fence);
         self.wake_at = decision.wake_at;
         self.more = decision.more;
         let stored = serde_json::to_string(&decision.state).expect("a state is JSON");
-        self.state = serde_json::from_str(&stored).expect("a stored state can be read");
-        assert_eq!(self.state, decision.state, "the store changed the state");
+        let stored: RolloutState = serde_json::from_str(&stored).expect("a stored state can be read");
+        assert_eq!(stored, decision.state, "the store changed the state");
+        // Not the copy: as in the mirror, a plan stays the one that the decider's tallies are of.
+        self.state = decision.state.clone();
         self.claims = self.claims_after(&decision);
         for command in decision.commands {
             match command {

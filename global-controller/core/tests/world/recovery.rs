@@ -15,13 +15,14 @@ pub struct Backup {
 }
 
 impl World {
-    pub fn recovery(&self) -> Option<Recovery> {
-        (self.epoch > 1).then_some(Recovery {
+    /// The sources of a recovery. Every store has them from its first epoch on, since it can't know that it is the first.
+    pub fn recovery(&self) -> Recovery {
+        Recovery {
             epoch: self.epoch,
             status: self.status.clone(),
             is_current: self.status.observed_generation == self.spec.generation,
             assignments: self.uploads.clone().into_iter().collect(),
-        })
+        }
     }
 
     pub fn backup(&self) -> Backup {

@@ -17,7 +17,8 @@ pub struct Replays {
     left: Option<RolloutState>,
     before: Option<Remembered>,
     replayer: Replayer,
-    decider: Decider,
+    /// The decider, with the inputs that it has seen last and the state that it has left.
+    decider: Option<(Decider, Inputs, RolloutState)>,
 }
 
 #[derive(Clone, Debug)]
@@ -28,6 +29,26 @@ struct Remembered {
 }
 
 impl World {
+    /// Checks that a decider which remembers comes to the same decision, also to one that changes nothing.
+    pub fn check_decider(&mut self, decision: &Decision) {
+        let inputs = self.inputs();
+        let (mut decider, news) = match self.replays.decider.take() {
+            Some((decider, before, left)) if left == self.state => (decider, news(&before, &inputs)),
+            _ => (Decider::default(), News::Everything),
+        };
+        let again = decider.decide(&self.state, &inputs, news.clone());
+        if again != *decision {
+            // A test may commit what was decided on an earlier look.
+            let anew = decide(&self.state, &inputs);
+            assert!(
+                again == anew,
+                "decided on {news:?} alone, it differs: {:#?}",
+                differences(&json(&anew), &json(&again))
+            );
+        }
+        self.replays.decider = Some((decider, inputs, again.state));
+    }
+
     /// Checks that the decision can be replayed from its record. To be called before the decision is committed, under
     /// `fence`.
     pub fn check_replay(&mut self, decision: &Decision, fence: Fence) {
@@ -43,9 +64,6 @@ impl World {
             return;
         }
         let recorded = self.record();
-        let again = self.replays.decider.decide(&self.state, &self.inputs(), news(&recorded));
-        let other = || differences(&json(decision), &json(&again));
-        assert!(again == *decision, "decided on {:?} alone, it came out different: {:#?}", news(&recorded), other());
         let text = serde_json::to_string(&recorded).expect("a record is JSON");
         let recorded = serde_json::from_str(&text).expect("a record can be read");
         match self.replays.replayer.next(&recorded) {
@@ -89,14 +107,11 @@ fn json(decision: &Decision) -> serde_json::Value {
     serde_json::json!({"state": state, "commands": commands, "changed": changed_members, "more": more, "wake": wake_at})
 }
 
-/// The news in a record.
-fn news(recorded: &RecordedInputs) -> News {
-    let RecordedInputs::Difference { inputs: diff } = recorded else { return News::Everything };
-    let others = diff.members.is_empty() && diff.held.is_empty() && diff.wanted.is_empty() && diff.others.is_none();
-    if !others || !diff.samples.is_empty() || !diff.alerts.is_empty() {
+/// The news as the driver finds it: `before` are the inputs of the decision before, without what it has committed.
+fn news(before: &Inputs, now: &Inputs) -> News {
+    if !now.brings_only_reports(before) || before.reports.keys().any(|name| !now.reports.contains_key(name)) {
         return News::Everything;
     }
-    let (reports, assignments) = (&diff.reports, &diff.assignments);
-    let names = reports.set.keys().chain(&reports.gone).chain(assignments.set.keys()).chain(&assignments.gone);
-    News::Reports(names.cloned().collect())
+    let new = now.reports.iter().filter(|(name, report)| before.reports.get(*name) != Some(report));
+    News::Reports(new.map(|(name, _)| name.clone()).collect())
 }
