@@ -56,7 +56,7 @@ async fn apply_one(
     }
 }
 
-/// Whoever installs definitions by hand gives no right to do it here.
+/// Tells of a refusal that no further attempt changes. Whoever installs definitions by hand gives no right to do it here.
 fn refused(name: &str, error: kube::Error) -> Result<bool> {
     match error {
         kube::Error::Api(status) if status.code == 403 => {
@@ -64,6 +64,14 @@ fn refused(name: &str, error: kube::Error) -> Result<bool> {
                 name,
                 reason = status.message,
                 "may not apply a definition: apply it by hand at each upgrade"
+            );
+            Ok(false)
+        }
+        kube::Error::Api(status) if status.code == 422 => {
+            tracing::error!(
+                name,
+                reason = status.message,
+                "the hub calls a definition invalid: is its Kubernetes too old?"
             );
             Ok(false)
         }

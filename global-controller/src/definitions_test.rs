@@ -47,3 +47,11 @@ async fn a_definition_that_could_not_be_read_is_neither_overwritten_nor_given_up
     assert!(apply_one(&Api::all(hub.client()), "ours", &CustomResourceDefinition::default()).await.is_err());
     assert_eq!(hub.take().len(), 1);
 }
+
+#[tokio::test]
+async fn a_definition_that_the_hub_calls_invalid_holds_no_other_up() {
+    let hub = NotingHub::scripted(|line, _| {
+        Err(if line.starts_with("GET") { StatusCode::NOT_FOUND } else { StatusCode::UNPROCESSABLE_ENTITY })
+    });
+    assert_eq!(sent(&hub).await.len(), 3);
+}

@@ -22,7 +22,8 @@ impl Loss {
         match known {
             None => (told.run > 0).then_some(Self::Everything),
             Some(known) if told.run > known.runs_started => Some(Self::LatestRuns),
-            Some(known) => (told.settled_run > known.settled_run).then_some(Self::LatestEnd),
+            // No more than its own run is adopted of a status, so more would prove the same loss for ever.
+            Some(known) => (told.settled_run.min(told.run) > known.settled_run).then_some(Self::LatestEnd),
         }
     }
 
@@ -64,5 +65,6 @@ mod tests {
         assert_eq!(Loss::of(&told(0, 0), Some(&known(0, 0))), None);
         assert_eq!(Loss::of(&told(3, 3), Some(&known(3, 3))), None);
         assert_eq!(Loss::of(&told(2, 1), Some(&known(3, 2))), None);
+        assert_eq!(Loss::of(&told(2, 9), Some(&known(2, 2))), None);
     }
 }

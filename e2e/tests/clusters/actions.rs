@@ -1,4 +1,4 @@
-//! What people do to a run, through the kubectl plugin and the API server's own rules: approve, abort, retry.
+//! The actions of people on a run, through the kubectl plugin and the API server's own rules: approve, abort, retry.
 
 use crate::common;
 use std::path::Path;
@@ -278,7 +278,7 @@ async fn the_leader_dies(playground: &Playground, fault: &Path, stage: &str, act
     playground.start_part(&leader).await.unwrap();
 }
 
-/// How often this was decided.
+/// The number of times that this was decided.
 async fn told(playground: &Playground, reason: &str) -> usize {
     let records = decisions(playground, ROLLOUT).await.unwrap();
     let events = records.iter().flat_map(|record| record["events"].as_array().into_iter().flatten());

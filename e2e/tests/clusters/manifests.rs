@@ -61,7 +61,7 @@ fn patient(objects: &[String]) -> String {
     rollout(objects).replace("progressDeadlineSeconds: 15", "progressDeadlineSeconds: 600")
 }
 
-/// What is there in the beginning, written in an order in which it could not be applied.
+/// The objects of the beginning, written in an order in which they could not be applied.
 fn first() -> Vec<String> {
     let objects = [CRONTAB, &workload("Deployment", "web", "v1"), &workload("StatefulSet", "db", "v1")];
     let rest = [&config("{color: red, size: small}"), DEFINITION, NAMESPACE];

@@ -157,6 +157,8 @@ impl Sources<'_> {
                 let step = usize::try_from(status.step - 1).unwrap_or(0);
                 Some((status.run, self.run((status.run, revision), stage, step, state.run())))
             }
+            // Only its number is known, and the store must not stay behind that.
+            (_, None) if status.run > stored => Some((status.run, None)),
             _ => None,
         }
     }

@@ -19,6 +19,7 @@ mod campaign;
 mod catch_up;
 mod claims;
 mod decide;
+mod decision;
 mod gates;
 mod history;
 mod hub;
@@ -50,7 +51,8 @@ pub use campaign::Campaign;
 pub use claims::{
     Claim, ClaimTable, Claims, Contender, Target, TargetError, catch_up_targets, claim_of, targets, wanted_by_older,
 };
-pub use decide::{Command, Decider, Decision, Event, EventKind, MAX_MEMBERS_PER_DECISION, News, decide};
+pub use decide::{Decider, News, decide};
+pub use decision::{Command, Decision, Event, EventKind, MAX_MEMBERS_PER_DECISION};
 pub use gates::{
     About, Address, AddressError, AlertRule, Analysis, Answer, AnsweredAsk, Ask, Basis, Comparison, Condition,
     DefaultRate, DropTest, DueMeasurements, Gate, GateDefaults, GateId, GateSettings, HeardAlert, HeardAlerts,

@@ -29,7 +29,6 @@ fn rollout(generation: i64, image: &str, members: &[String]) -> ClusterScopeRoll
             "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": image}},
             "rolloutStrategy": {
                 "maxConcurrency": "100%",
-                "progressDeadlineSeconds": 1,
                 "canary": {"steps": [{"setWeight": 50}]},
             },
         },

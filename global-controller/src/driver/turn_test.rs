@@ -168,3 +168,13 @@ async fn the_decider_remembers_in_a_store_that_began_empty_as_every_store_does()
     drop(driver);
     scene.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn semantics_42_a_status_without_a_revision_is_adopted_and_proves_no_further_loss() {
+    let scene = scene(&json!({"status": {"run": 5}})).await;
+    scene.put(keys::RECOVERY, &RecoveryRecord { epoch: EPOCH, cause: Cause::WentBack, at: 1, open: false }).await;
+    settle(&scene).await;
+    assert_eq!(scene.world.pictures.mirror().runs_started("u"), Some(5));
+    assert!(scene.world.pictures.mirror().proof.is_none());
+    scene.close().await;
+}

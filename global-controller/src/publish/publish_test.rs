@@ -1,4 +1,4 @@
-//! What is written to the hub, and in which order, beside a hub that notes it.
+//! The writes to the hub and their order, beside a hub that notes them.
 
 #![allow(clippy::unwrap_used)]
 

@@ -101,7 +101,7 @@ fn settle(draft: &mut Draft<'_>, action: &ActionFacts, outcome: ActionOutcome, m
     let message = bounded(message, MAX_MESSAGE_CHARS);
     if outcome == ActionOutcome::Refused {
         let text = format!("{} by {} refused: {message}", action.spec.action.as_str(), action.spec.who);
-        draft.announce(super::EventKind::Normal, "ActionRefused", &text);
+        draft.announce(crate::EventKind::Normal, "ActionRefused", &text);
     }
     let (at, untold) = (draft.inputs.now, &draft.inputs.actions);
     draft.state.header.handled.push(HandledAction { uid: action.uid.clone(), outcome, message, at }, untold);

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use crds::GateMode;
 
-use super::{EventKind, actions, draft::Draft};
+use super::{actions, draft::Draft};
 use crate::campaign::Which;
+use crate::decision::EventKind;
 use crate::gates::{Judgement, missing_source};
 use crate::plan::Order;
 use crate::tally::{Place, Tally};

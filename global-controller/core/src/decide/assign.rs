@@ -3,9 +3,10 @@
 
 use crds::{Intent, OnDrift};
 
-use super::{MAX_MEMBERS_PER_DECISION, advance, assignment, domains::Domains, draft::Draft, gate};
+use super::{advance, assignment, domains::Domains, draft::Draft, gate};
 use crate::adoption::is_of;
 use crate::campaign::Which;
+use crate::decision::MAX_MEMBERS_PER_DECISION;
 use crate::run::Trial;
 use crate::tally::{Place, current_answer, return_comes_first};
 use crate::{MemberRecord, MemberStage, Rollout, Run, Stage, Standing, TouchState};

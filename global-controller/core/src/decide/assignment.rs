@@ -5,8 +5,9 @@ use crds::{
     Previous, RolloutAssignmentSpec, StandsFor, WorkloadObservation,
 };
 
-use super::{Command, draft::Draft};
+use super::draft::Draft;
 use crate::campaign::Which;
+use crate::decision::Command;
 use crate::returns::turn_back;
 use crate::{MemberStage, Reachability, Run, Silence, Standing, TouchState};
 

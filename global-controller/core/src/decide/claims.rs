@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::Intent;
 
-use super::{Command, EventKind, draft::Draft};
+use super::draft::Draft;
 use crate::claims::{Footing, Target, catch_up_targets, claim_of, targets, targets_of};
+use crate::decision::{Command, EventKind};
 use crate::gates::missing_source;
 use crate::plan::Order;
 use crate::{MemberStage, Rollout, RolloutState, Stage, WaitingOn};

@@ -3,8 +3,9 @@
 
 use crds::{Intent, RolloutAssignment};
 
-use super::{Command, EventKind, claims, draft::Draft, membership, rollback, settle};
+use super::{claims, draft::Draft, membership, rollback, settle};
 use crate::campaign::Which;
+use crate::decision::{Command, EventKind};
 use crate::{MemberStage, words};
 
 /// Withdraws from all members; lets the object go as soon as the withdrawals are durable, and forgets each

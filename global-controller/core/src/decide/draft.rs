@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::mem::Discriminant;
 
-use super::{Command, Event, EventKind, MAX_MEMBERS_PER_DECISION};
 use crate::campaign::Which;
+use crate::decision::{Command, Event, EventKind, MAX_MEMBERS_PER_DECISION};
 use crate::picture::Findings;
 use crate::returns::Returns;
 use crate::tally::Tally;

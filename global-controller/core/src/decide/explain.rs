@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Decision, EventKind, draft::Draft};
+use super::draft::Draft;
 use crate::campaign::Which;
+use crate::decision::{Decision, EventKind};
 use crate::gates::OpenGate;
 use crate::picture::{Findings, Picture};
 use crate::tally::Tally;

@@ -9,7 +9,6 @@ use std::ops::ControlFlow;
 use crds::{OnDrift, Outcome, Previous};
 
 use super::{
-    EventKind,
     advance::{begin_step, begin_step_with},
     claims::{self, Holdings},
     draft::Draft,
@@ -17,6 +16,7 @@ use super::{
 };
 use crate::campaign::Which;
 use crate::catch_up::after_given_up;
+use crate::decision::EventKind;
 use crate::gates::missing_source;
 use crate::plan::{Joiners, Order};
 use crate::run::Trial;

@@ -2,8 +2,9 @@
 
 use crds::Verdict;
 
-use super::{EventKind, advance, draft::Draft};
+use super::{advance, draft::Draft};
 use crate::campaign::Which;
+use crate::decision::EventKind;
 use crate::gates::{Judgement, OpenTrial};
 use crate::run::Trial;
 use crate::tally::{Place, current_answer};

@@ -2,8 +2,9 @@
 
 use crds::{Outcome, RollbackMode, RollbackScope};
 
-use super::{EventKind, assignment, draft::Draft};
+use super::{assignment, draft::Draft};
 use crate::campaign::Which;
+use crate::decision::EventKind;
 use crate::gates::Judgement;
 use crate::tally::{Place, current_answer, trouble};
 use crate::{MemberStage, MemberTrouble, RefusedBy, Run, Stage, state, words};

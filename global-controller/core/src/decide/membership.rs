@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use crds::{Intent, Outcome};
 
-use super::{Command, assignment, draft::Draft};
+use super::{assignment, draft::Draft};
 use crate::MemberStage;
 use crate::campaign::Which;
+use crate::decision::Command;
 use crate::plan::Order;
 
 /// Withdraws from every member with a record that the plan doesn't name. One that is left out because it lacks the

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use crds::{IfMissing, Outcome};
 
-use super::{EventKind, draft::Draft};
+use super::draft::Draft;
 use crate::campaign::Which;
+use crate::decision::EventKind;
 use crate::plan::Joiners;
 use crate::tally::{current_answer, trouble};
 use crate::waves::{current_weight, wave_end};

@@ -3,12 +3,13 @@
 
 use crds::{Fence, RolloutAssignment};
 
-use super::{Command, EventKind, actions, draft::Draft, settle};
+use super::{actions, draft::Draft, settle};
 use crate::adoption::{
     TakenUp, adopt, begin_catch_up, begin_member, count_failures, is_needed, is_of, is_outdated, taken_up,
 };
 use crate::campaign::Which;
 use crate::catch_up::after_given_up;
+use crate::decision::{Command, EventKind};
 use crate::{Claim, Recovery, SeenSpec, Stage, Target, went_back};
 
 /// Everything holds while the hub may say what people no longer want. True: it does, and that is all that this decision

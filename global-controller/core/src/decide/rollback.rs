@@ -1,8 +1,9 @@
 //! The end of a run that was refused: every touched member returns to its own previous state, or with
 //! `rollback.scope: Member` those in flux are waited for.
 
-use super::{EventKind, assignment, draft::Draft, membership};
+use super::{assignment, draft::Draft, membership};
 use crate::campaign::Which;
+use crate::decision::EventKind;
 use crate::returns::Way;
 use crate::tally::{Place, Tally};
 use crate::{MemberStage, Run, Stage, words};

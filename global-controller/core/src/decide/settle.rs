@@ -2,8 +2,9 @@
 
 use crds::{Intent, Outcome, Previous, Revision, RolloutAssignment, RolloutAssignmentStatus};
 
-use super::{EventKind, MAX_MEMBERS_PER_DECISION, draft::Draft};
+use super::draft::Draft;
 use crate::campaign::Which;
+use crate::decision::{EventKind, MAX_MEMBERS_PER_DECISION};
 use crate::returns::{proves_return, return_answer};
 use crate::tally::{current_answer, proves_health};
 use crate::{MemberRecord, MemberStage, Millis, Reachability, Run, Silence, Stage, TouchState, WayBack, words};

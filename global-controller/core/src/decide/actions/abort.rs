@@ -2,7 +2,8 @@
 
 use super::{ActionVerdict, Refusal, Verdict, by, check_present, check_revision, fitting_run, hold_to_end, why};
 use crate::campaign::Which;
-use crate::decide::{EventKind, draft::Draft, judge};
+use crate::decide::{draft::Draft, judge};
+use crate::decision::EventKind;
 use crate::{ActionFacts, Stage, WaitingOn, waiting_on};
 
 /// Characters that are kept of the trouble that the run was in.

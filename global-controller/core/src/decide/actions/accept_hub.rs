@@ -2,7 +2,8 @@
 
 use super::{ActionVerdict, Refusal, Verdict, by, check_name, is_before};
 use crate::ActionFacts;
-use crate::decide::{Command, EventKind, draft::Draft};
+use crate::decide::draft::Draft;
+use crate::decision::{Command, EventKind};
 
 pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {
     check_name(draft, action)?;

@@ -7,7 +7,8 @@ use super::{
     is_handled, room, settle,
 };
 use crate::campaign::Which;
-use crate::decide::{EventKind, draft::Draft};
+use crate::decide::draft::Draft;
+use crate::decision::EventKind;
 use crate::{ActionFacts, Stage, WaitingOn};
 
 /// Says whether an approval can still count. It waits, whatever else the step waits for: it is neither lost nor early.

@@ -5,7 +5,8 @@ use super::{
     ActionVerdict, Refusal, Verdict, by, check_present, check_revision, check_rollout, fitting_run, hold_to_end,
 };
 use crate::campaign::Which;
-use crate::decide::{EventKind, draft::Draft};
+use crate::decide::draft::Draft;
+use crate::decision::EventKind;
 use crate::{ActionFacts, WayBack};
 
 pub(super) fn judge(draft: &mut Draft<'_>, action: &ActionFacts) -> ActionVerdict {

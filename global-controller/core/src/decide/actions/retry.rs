@@ -8,7 +8,8 @@ use crds::RollbackMode;
 
 use super::{ActionVerdict, Refusal, Verdict, by, check_present, check_revision, fitting_run, hold_to_end};
 use crate::campaign::Which;
-use crate::decide::{EventKind, assignment, draft::Draft, gate};
+use crate::decide::{assignment, draft::Draft, gate};
+use crate::decision::EventKind;
 use crate::tally::Place;
 use crate::{ActionFacts, MemberRecord, Payload, Rollout, Run, Silence, Stage, words};
 
