@@ -58,10 +58,8 @@ impl Source {
 /// The result of taking an assignment in.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Acceptance {
-    /// The assignment is durable in the local object.
-    Written,
-    /// The assignment was there already.
-    Unchanged,
+    /// The assignment is durable in the local object: it was written, or was there already.
+    Durable,
     /// The assignment withdraws what is not there: there is nothing to do but to say so.
     Gone(Box<Report>),
 }
@@ -219,7 +217,7 @@ impl Acceptor {
         }
         let spec = completed(spec, current.as_ref());
         match &current {
-            Some(current) if current.spec == spec && Assignment::of(current).intact => Ok(Acceptance::Unchanged),
+            Some(current) if current.spec == spec && Assignment::of(current).intact => Ok(Acceptance::Durable),
             None if spec.intent == Intent::Withdraw => Ok(Acceptance::Gone(Box::new(gone(assignment)))),
             _ => self.write(&spec, current.as_ref()).await,
         }
@@ -253,7 +251,7 @@ impl Acceptor {
         } else {
             tracing::error!(rollout = name, %fence, "the API server did not keep the assignment as it was sent");
         }
-        Ok(Acceptance::Written)
+        Ok(Acceptance::Durable)
     }
 }
 
@@ -288,21 +286,21 @@ pub(crate) fn direct(assignment: &RolloutAssignment, outcome: Outcome, message: 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn answer(code: u16) -> cluster::Error {
-        cluster::Error::Answer { what: "write the assignment", code, message: "no".to_owned(), causes: Vec::new() }
-    }
+    use crate::cluster::api_error;
 
     #[test]
     fn only_an_unfit_object_is_refused_and_only_when_it_is_written() {
         for code in [400, 413, 422] {
-            assert!(matches!(not_written(answer(code)), Error::Refused { message } if message == "no"), "{code}");
+            assert!(
+                matches!(not_written(api_error(code, "no")), Error::Refused { message } if message == "no"),
+                "{code}"
+            );
         }
         for code in [401, 403, 404, 408, 409, 429, 500, 503] {
-            assert!(matches!(not_written(answer(code)), Error::Cluster(_)), "{code}");
+            assert!(matches!(not_written(api_error(code, "no")), Error::Cluster(_)), "{code}");
         }
         for code in [400, 401, 403, 404, 413, 422, 500] {
-            assert!(matches!(Error::from(answer(code)), Error::Cluster(_)), "{code}");
+            assert!(matches!(Error::from(api_error(code, "no")), Error::Cluster(_)), "{code}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mutual_tls::Identity;
+use mutual_tls::{Identity, Role};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -48,7 +48,7 @@ pub enum Error {
 /// Runs until `stop` fires.
 pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), Error> {
     mutual_tls::raise_open_files();
-    let identity = identity::begin(&settings)?;
+    let identity = identity::begin(settings.tls_dir.as_deref(), Role::Member, &settings.member)?;
     let hub = Hub::new(mutual_tls::client_through(&identity, settings.proxy.as_deref())?, settings.hub.clone());
     let client = cluster::client(settings.kubeconfig.as_deref()).await?;
     let listeners = (listen(settings.listen).await?, listen(settings.operations).await?);
@@ -60,7 +60,7 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), Erro
     tracing::info!(member = settings.member, identity = settings.care.identity, "the agent starts");
 
     let mut servers = serve(&caretaker, metrics, listeners, &identity, &stop);
-    let certificate = identity::Keeper::new(&settings, &identity, &client, caretaker.hub(), caretaker.held());
+    let certificate = identity::Keeper::new(&settings, &identity, &client, &caretaker.hub, &caretaker.held);
     let certificate = tokio::spawn(certificate.run());
     let mut care = std::pin::pin!(caretaker.run(writer, &identity, &stop));
     let ended = tokio::select! {
@@ -92,8 +92,8 @@ fn serve(
     stop: &CancellationToken,
 ) -> JoinSet<&'static str> {
     let mut servers = JoinSet::new();
-    let (acceptor, outbox) = (Arc::clone(caretaker.acceptor()), Arc::clone(caretaker.outbox()));
-    let router = webhook::router(acceptor, outbox, caretaker.held().clone());
+    let (acceptor, outbox) = (Arc::clone(&caretaker.acceptor), Arc::clone(&caretaker.outbox));
+    let router = webhook::router(acceptor, outbox, caretaker.held.clone());
     let (own, stopping) = (Arc::clone(identity), stop.clone());
     servers.spawn(async move {
         if let Err(error) = mutual_tls::serve(webhook, &own, router, stopping).await {
@@ -101,7 +101,7 @@ fn serve(
         }
         "the webhook"
     });
-    let (vitals, cache) = (Arc::clone(caretaker.vitals()), Arc::clone(caretaker.cache()));
+    let (vitals, cache) = (Arc::clone(&caretaker.vitals), Arc::clone(&caretaker.cache));
     let probed = AgentProbes { vitals, cache, identity: Arc::clone(identity) };
     servers.spawn(operations::serve(operations, Arc::new(probed), metrics, stop.clone()));
     servers

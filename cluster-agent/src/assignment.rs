@@ -5,14 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fmt::Write as _;
 
 use crds::{
     AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, ObjectRef, OnDeadline, Outcome, Previous,
     RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, VERSION, WorkloadKind,
 };
 use kube::ResourceExt;
-use sha2::{Digest, Sha256};
 
 /// Hash of the spec as the hub sent it. Another one means that the API server pruned a field that its CRD does
 /// not know, or that a person edited the spec.
@@ -233,18 +231,14 @@ fn since(annotations: &BTreeMap<String, String>) -> Option<Fence> {
 /// equal texts.
 fn spec_hash(spec: &RolloutAssignmentSpec) -> String {
     // A spec is strings, numbers and maps of strings: writing it to memory can't fail.
-    let text = serde_json::to_vec(spec).unwrap_or_default();
+    let mut hash = crds::short_sha256(&serde_json::to_string(spec).unwrap_or_default());
     // 64 bits tell damage from no damage.
-    Sha256::digest(text).iter().take(8).fold(String::with_capacity(16), |mut hex, byte| {
-        // Writing to a String can't fail.
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    hash.truncate(16);
+    hash
 }
 
 #[cfg(test)]
 pub(crate) mod fixtures {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     /// An assignment as the hub sends it: `Apply` of `shop:v2` over `shop:v1`.
@@ -275,6 +269,14 @@ spec:
         object
     }
 
+    /// The object that is there after `spec` arrived first and was answered so, with the hash of what was applied.
+    pub(crate) fn answered(spec: &RolloutAssignmentSpec, outcome: Outcome, applied: Option<&str>) -> RolloutAssignment {
+        let applied_hash = applied.map(ToOwned::to_owned);
+        let status =
+            RolloutAssignmentStatus { fence: spec.fence, sequence: 4, outcome, applied_hash, ..Default::default() };
+        RolloutAssignment { status: Some(status), ..accepted(spec, None) }
+    }
+
     /// The assignment that the agent works on after `assignment` arrived first.
     pub(crate) fn as_read(assignment: &RolloutAssignment) -> Assignment {
         Assignment::of(&accepted(&assignment.spec, None))
@@ -283,7 +285,7 @@ spec:
 
 #[cfg(test)]
 mod tests {
-    use super::fixtures::{accepted, as_read, assignment};
+    use super::fixtures::{accepted, answered, as_read, assignment};
     use super::*;
 
     #[test]
@@ -310,20 +312,9 @@ mod tests {
         assert_eq!(completed(&back, Some(&current)), back);
     }
 
-    fn with_status(mut object: RolloutAssignment) -> RolloutAssignment {
-        object.status = Some(RolloutAssignmentStatus {
-            fence: object.spec.fence,
-            sequence: 4,
-            outcome: Outcome::Healthy,
-            applied_hash: Some("hash".to_owned()),
-            ..RolloutAssignmentStatus::default()
-        });
-        object
-    }
-
     #[test]
     fn what_was_applied_counts_under_later_fences_of_the_same_revision() {
-        let first = with_status(accepted(&assignment(5).spec, None));
+        let first = answered(&assignment(5).spec, Outcome::Healthy, Some("hash"));
         assert_eq!(Assignment::of(&first).applied_hash(), Some("hash"));
         let second = Assignment::of(&accepted(&assignment(6).spec, Some(&first)));
         assert_eq!(second.applied_hash(), Some("hash"));
@@ -333,7 +324,7 @@ mod tests {
 
     #[test]
     fn what_was_applied_never_counts_for_another_revision_or_rollout() {
-        let first = with_status(accepted(&assignment(5).spec, None));
+        let first = answered(&assignment(5).spec, Outcome::Healthy, Some("hash"));
         let mut revision = assignment(6).spec;
         revision.revision.0 = "bbbb".to_owned();
         let mut rollout = assignment(6).spec;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::Client;
+use kube::{Api, Client};
 use mutual_tls::Identity;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -58,17 +58,23 @@ pub struct Surroundings {
 pub struct Caretaker {
     member: String,
     client: Client,
-    hub: Arc<Hub>,
-    cache: Arc<Cache>,
+    /// The hub.
+    pub hub: Arc<Hub>,
+    /// The local assignments.
+    pub cache: Arc<Cache>,
     queue: Arc<Queue>,
-    acceptor: Arc<Acceptor>,
-    outbox: Arc<Outbox>,
+    /// Takes assignments in.
+    pub acceptor: Arc<Acceptor>,
+    /// Takes answers for the hub.
+    pub outbox: Arc<Outbox>,
     lease: Arc<Keeper>,
-    held: LeaseWatch,
+    /// Tells whether this process holds the Lease.
+    pub held: LeaseWatch,
     reconciler: Arc<Reconciler>,
     resync: Arc<Resync>,
     inquirer: Arc<Inquirer>,
-    vitals: Arc<Vitals>,
+    /// Signs of life.
+    pub vitals: Arc<Vitals>,
     metrics: Arc<Metrics>,
 }
 
@@ -87,6 +93,7 @@ impl Caretaker {
         let acceptor = Acceptor::new(member, client.clone(), fences.clone(), known, figures);
         let reconciler = Reconciler {
             client: client.clone(),
+            assignments: Api::all(client.clone()),
             causes: Causes { client: client.clone(), log_lines: *log_lines },
             cache: Arc::clone(&cache),
             fences,
@@ -122,36 +129,6 @@ impl Caretaker {
             metrics,
         };
         (caretaker, writer)
-    }
-
-    /// Takes assignments in.
-    pub fn acceptor(&self) -> &Arc<Acceptor> {
-        &self.acceptor
-    }
-
-    /// Takes answers for the hub.
-    pub fn outbox(&self) -> &Arc<Outbox> {
-        &self.outbox
-    }
-
-    /// Tells whether this process holds the Lease.
-    pub fn held(&self) -> &LeaseWatch {
-        &self.held
-    }
-
-    /// The local assignments.
-    pub fn cache(&self) -> &Arc<Cache> {
-        &self.cache
-    }
-
-    /// The hub.
-    pub fn hub(&self) -> &Arc<Hub> {
-        &self.hub
-    }
-
-    /// Signs of life.
-    pub fn vitals(&self) -> &Arc<Vitals> {
-        &self.vitals
     }
 
     /// Looks after the member until `stop` fires or a part fails, and then lets others take the Lease at once. Acts only

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use kube::client::ClientBuilder;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::core::ApiResource;
 use kube::core::response::StatusCause;
-use kube::{Client, Config};
+use kube::core::{ApiResource, DynamicResourceScope};
+use kube::{Api, Client, Config, Resource};
 
 /// Deadline of one call. Objects here are small; an API server that takes longer is in trouble, and the caller
 /// tries again.
@@ -210,6 +210,17 @@ pub fn resource(group: &str, version: &str, kind: &str, plural: &str) -> ApiReso
     ApiResource { group: text(group), version: text(version), api_version, kind: text(kind), plural: text(plural) }
 }
 
+/// The API for the objects of a resource in a namespace; with an empty one, for all of them.
+pub fn api<K>(client: &Client, resource: &ApiResource, namespace: &str) -> Api<K>
+where
+    K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
+{
+    match namespace {
+        "" => Api::all_with(client.clone(), resource),
+        namespace => Api::namespaced_with(client.clone(), namespace, resource),
+    }
+}
+
 /// A client with deadlines of ours.
 fn patient(mut config: Config) -> Result<Client, Error> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
@@ -218,7 +229,7 @@ fn patient(mut config: Config) -> Result<Client, Error> {
     // Otherwise the idle time of a pooled connection counts against the next answer.
     config.reset_reader_on_write = true;
     let wrong = |source| Error::Call { what: "set up the client", source: Box::new(source) };
-    Ok(ClientBuilder::try_from(config).map_err(wrong)?.with_layer(&telemetry::Carry).build())
+    Ok(ClientBuilder::try_from(config).map_err(wrong)?.with_layer(&telemetry::carry()).build())
 }
 
 async fn from_file(path: &Path) -> Result<Config, Error> {
@@ -227,14 +238,15 @@ async fn from_file(path: &Path) -> Result<Config, Error> {
     Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.map_err(wrong)
 }
 
+/// A test's error: the API server has answered an apply with this status and message.
+#[cfg(test)]
+pub(crate) fn api_error(code: u16, message: &str) -> Error {
+    Error::Answer { what: "apply an object", code, message: message.to_owned(), causes: Vec::new() }
+}
+
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-
-    fn answer(code: u16) -> Error {
-        Error::Answer { what: "set images", code, message: "no".to_owned(), causes: Vec::new() }
-    }
 
     #[tokio::test]
     async fn a_refusal_is_one_line_with_what_differs() {
@@ -275,7 +287,7 @@ mod tests {
         let contested: Vec<_> = error.contested().into_iter().map(|one| (one.field, one.manager)).collect();
         let pair = |field: &str, manager: &str| (field.to_owned(), manager.to_owned());
         assert_eq!(contested, [pair(".spec.replicas", "hpa"), pair(".data.a", "kubectl-edit")]);
-        assert!(answer(409).contested().is_empty());
+        assert!(api_error(409, "no").contested().is_empty());
     }
 
     #[test]
@@ -285,27 +297,26 @@ mod tests {
         assert!(CHANGE_DEADLINE > timeout);
         let message = "Internal error occurred: failed calling webhook \"rules.example.com\": failed to call webhook: Post \
                        \"https://rules.shop.svc:443/?timeout=30s\": context deadline exceeded";
-        let said =
-            Error::Answer { what: "apply an object", code: 500, message: message.to_owned(), causes: Vec::new() };
+        let said = api_error(500, message);
         assert_eq!((said.unanswered(), said.may_last()), (Some(message), true));
-        assert_eq!((answer(500).unanswered(), answer(403).unanswered()), (None, None));
+        assert_eq!((api_error(500, "no").unanswered(), api_error(403, "no").unanswered()), (None, None));
     }
 
     #[test]
     fn only_answers_that_stay_the_same_are_refusals() {
         for code in [400, 403, 404, 422] {
-            assert_eq!(answer(code).refusal(), Some("no"), "{code}");
+            assert_eq!(api_error(code, "no").refusal(), Some("no"), "{code}");
         }
         for code in [408, 409, 429, 500, 503] {
-            assert_eq!(answer(code).refusal(), None, "{code}");
+            assert_eq!(api_error(code, "no").refusal(), None, "{code}");
         }
         for code in [400, 413, 422] {
-            assert_eq!(answer(code).unfit(), Some("no"), "{code}");
+            assert_eq!(api_error(code, "no").unfit(), Some("no"), "{code}");
         }
         for code in [401, 403, 404, 408, 409, 429, 500, 503] {
-            assert_eq!(answer(code).unfit(), None, "{code}");
+            assert_eq!(api_error(code, "no").unfit(), None, "{code}");
         }
-        assert!(answer(409).is_conflict());
-        assert!(answer(404).is_missing());
+        assert!(api_error(409, "no").is_conflict());
+        assert!(api_error(404, "no").is_missing());
     }
 }

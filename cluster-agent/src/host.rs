@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mutual_tls::Identity;
+use mutual_tls::{Identity, Role};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -34,7 +34,7 @@ use crate::agent::listen;
 use crate::caretaker::PartFailure;
 use crate::metrics::Metrics;
 use crate::operations::{self, Probes, Vitals};
-use crate::{agent, cluster};
+use crate::{agent, cluster, identity};
 
 /// The time between two looks at everything when nothing is heard.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ struct HostedMember {
 pub async fn run(settings: HostSettings, stop: CancellationToken) -> Result<(), agent::Error> {
     mutual_tls::raise_open_files();
     let hub = cluster::client(settings.hub_kubeconfig.as_deref()).await?;
-    let identity = certificate::begin(&settings)?;
+    let identity = identity::begin(settings.tls_dir.as_deref(), Role::Host, &settings.care.identity)?;
     let client = mutual_tls::client_for_host(&identity, settings.proxy.as_deref())?;
     let operations = listen(settings.operations).await?;
     let (metrics, vitals, news) = (Arc::<Metrics>::default(), Arc::<Vitals>::default(), Arc::<Notify>::default());

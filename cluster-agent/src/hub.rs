@@ -70,16 +70,6 @@ impl Hub {
         Self { client, urls, current: AtomicUsize::new(0) }
     }
 
-    /// Number of replicas.
-    pub fn len(&self) -> usize {
-        self.urls.len()
-    }
-
-    /// True if there is no replica.
-    pub fn is_empty(&self) -> bool {
-        self.urls.is_empty()
-    }
-
     /// Notes the replica that the stream is connected to: posts go there first.
     pub fn prefer(&self, index: usize) {
         self.current.store(index, Ordering::Relaxed);
@@ -145,7 +135,6 @@ async fn refused(url: Url, answer: reqwest::Response) -> Error {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -84,9 +84,9 @@ struct HubIssuer {
 }
 
 /// The certificate as far as it is known at the start: that of a folder must be there, that of the hub comes later.
-pub fn begin(settings: &Settings) -> Result<Arc<Identity>, Error> {
-    match &settings.tls_dir {
-        Some(dir) => Ok(Identity::new(load(dir, &settings.member)?)),
+pub fn begin(dir: Option<&Path>, role: Role, name: &str) -> Result<Arc<Identity>, Error> {
+    match dir {
+        Some(dir) => Ok(Identity::new(load(dir, role, name)?)),
         None => Ok(Identity::unknown()),
     }
 }
@@ -156,7 +156,7 @@ impl Keeper {
     async fn look(&self) -> Result<(), Error> {
         let HubIssuer { secrets, hub, held } = match &self.source {
             Source::Folder(dir) => {
-                self.identity.replace(load(dir, &self.member)?);
+                self.identity.replace(load(dir, Role::Member, &self.member)?);
                 return Ok(());
             }
             Source::Hub(enrolled) => enrolled.as_ref(),
@@ -207,14 +207,15 @@ impl Keeper {
     }
 }
 
-fn load(dir: &Path, member: &str) -> Result<Credentials, Error> {
+/// Reads the certificate of a folder, which must be of this role and name.
+pub(crate) fn load(dir: &Path, role: Role, name: &str) -> Result<Credentials, Error> {
     let credentials = Credentials::from_dir(dir)?;
-    check_subject(&credentials, Role::Member, member)?;
+    check_subject(&credentials, role, name)?;
     Ok(credentials)
 }
 
 /// Checks that a certificate is of this role and name.
-pub(crate) fn check_subject(credentials: &Credentials, role: Role, name: &str) -> Result<(), Error> {
+fn check_subject(credentials: &Credentials, role: Role, name: &str) -> Result<(), Error> {
     let subject = credentials.subject();
     if subject.role == role && subject.name == name {
         return Ok(());

@@ -60,7 +60,7 @@ pub struct Listing {
 }
 
 /// The way to a cluster.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub enum Way {
     /// This kubeconfig, which a Secret is to hold.
     Kubeconfig(Value),
@@ -68,6 +68,17 @@ pub enum Way {
     Folder,
     /// An agent, as the inventory has no credentials.
     Agent,
+}
+
+impl std::fmt::Debug for Way {
+    /// Leaves the credentials out.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Kubeconfig(_) => "Kubeconfig(..)",
+            Self::Folder => "Folder",
+            Self::Agent => "Agent",
+        })
+    }
 }
 
 /// The Secrets that an object needs for its credentials.

@@ -18,6 +18,7 @@ pub mod hub;
 pub mod identity;
 pub mod inventory;
 pub mod lease;
+mod lock;
 pub mod logging;
 pub mod metrics;
 pub mod operations;

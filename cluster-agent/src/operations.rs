@@ -1,7 +1,6 @@
 //! `/healthz`, `/readyz` and `/metrics`, over plain HTTP, and the signs of life behind them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -12,6 +11,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::lock::lock;
 use crate::metrics::Metrics;
 
 /// The time within which the main loop must turn. It turns at least every 15 s, deadlines included; four missed turns
@@ -24,47 +24,35 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 /// The times at which the main loop last turned and the API server last answered.
 #[derive(Debug)]
 pub struct Vitals {
-    started: Instant,
-    beat_millis: AtomicU64,
-    /// The time of the last answer, in milliseconds since the start; 0: never.
-    answered_millis: AtomicU64,
+    beat: Mutex<Instant>,
+    answered: Mutex<Option<Instant>>,
 }
 
 impl Default for Vitals {
     fn default() -> Self {
-        Self { started: Instant::now(), beat_millis: AtomicU64::new(0), answered_millis: AtomicU64::new(0) }
+        Self { beat: Mutex::new(Instant::now()), answered: Mutex::new(None) }
     }
 }
 
 impl Vitals {
     /// Notes that the main loop turned.
     pub fn beat(&self) {
-        self.beat_millis.store(self.now(), Ordering::Relaxed);
+        *lock(&self.beat) = Instant::now();
     }
 
     /// Notes that the API server answered.
     pub fn answered(&self) {
-        self.answered_millis.store(self.now().max(1), Ordering::Relaxed);
+        *lock(&self.answered) = Some(Instant::now());
     }
 
     /// True if the main loop turned lately.
     pub fn is_alive(&self) -> bool {
-        self.within(self.beat_millis.load(Ordering::Relaxed), BEAT_WITHIN)
+        lock(&self.beat).elapsed() < BEAT_WITHIN
     }
 
     /// True if the API server answered lately.
     pub fn is_connected(&self) -> bool {
-        let answered = self.answered_millis.load(Ordering::Relaxed);
-        answered > 0 && self.within(answered, ANSWER_WITHIN)
-    }
-
-    fn within(&self, millis: u64, limit: Duration) -> bool {
-        Duration::from_millis(self.now().saturating_sub(millis)) < limit
-    }
-
-    fn now(&self) -> u64 {
-        // 500 million years fit.
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+        lock(&self.answered).is_some_and(|at| at.elapsed() < ANSWER_WITHIN)
     }
 }
 

@@ -278,7 +278,6 @@ fn prometheus_url_of(text: &str) -> Result<Url, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use clap::Parser as _;
 
     use super::*;

@@ -200,7 +200,6 @@ fn found(answer: Answer) -> QueryResult {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use axum::Router;
     use axum::http::{HeaderMap, StatusCode};
     use axum::routing::post;

@@ -132,6 +132,8 @@ impl Error {
 pub struct Reconciler {
     /// The member's API server.
     pub client: Client,
+    /// The assignments on the member's API server.
+    pub assignments: Api<RolloutAssignment>,
     /// Finds out why pods don't serve.
     pub causes: Causes,
     /// The local assignments.
@@ -208,9 +210,10 @@ impl Reconciler {
     /// deadline runs meanwhile, and passes.
     async fn tell(&self, known: &RolloutAssignment, error: Error) -> Result<Finish, Error> {
         let is_told = error.may_last() && known.spec.intent != Intent::Withdraw && self.held.now();
-        let api: Api<RolloutAssignment> = Api::all(self.client.clone());
-        let current =
-            if is_told { call("read the assignment", api.get_opt(&known.name_any())).await } else { Ok(None) };
+        if !is_told {
+            return Err(error);
+        }
+        let current = call("read the assignment", self.assignments.get_opt(&known.name_any())).await;
         let Ok(Some(current)) = current else { return Err(error) };
         if is_outdated(known, &current) {
             return Err(error);
@@ -219,7 +222,7 @@ impl Reconciler {
         assignment.overdue = self.deadlines.passed(&assignment);
         let answer = ladder::stumbles_at(&assignment, with_causes(&error));
         let gives_up = answer.gives_up;
-        match self.answer(&api, &assignment, current, answer).await {
+        match self.answer(&assignment, current, answer).await {
             Ok(finish) if gives_up => Ok(finish),
             _ => Err(error),
         }
@@ -244,9 +247,8 @@ impl Reconciler {
             Some(target) => live.workload = self.read_workload(target).await?,
             None => live.objects = Box::pin(self.read_objects(&Assignment::of(known))).await?,
         }
-        let api: Api<RolloutAssignment> = Api::all(self.client.clone());
         // By the object's own name: somebody may have edited the rollout's.
-        let found = call("read the assignment", api.get_opt(&known.name_any())).await?;
+        let found = call("read the assignment", self.assignments.get_opt(&known.name_any())).await?;
         let Some(current) = found else {
             // A look before may have deleted it and not been told so.
             if known.spec.intent == Intent::Withdraw && self.held.now() {
@@ -267,25 +269,20 @@ impl Reconciler {
         }
         // Boxed, as both hold many calls, and a look is large enough.
         let finish = match &known.spec.workload {
-            Some(target) => Box::pin(self.step_images(&api, &assignment, current, (target, live.workload))).await,
-            None => Box::pin(self.step_objects(&api, &assignment, current, live.objects)).await,
+            Some(target) => Box::pin(self.step_images(&assignment, current, (target, live.workload))).await,
+            None => Box::pin(self.step_objects(&assignment, current, live.objects)).await,
         };
         finish.map(LookResult::Done)
     }
 
-    async fn withdraw(
-        &self,
-        api: &Api<RolloutAssignment>,
-        assignment: &Assignment,
-        current: RolloutAssignment,
-    ) -> Result<Finish, Error> {
+    async fn withdraw(&self, assignment: &Assignment, current: RolloutAssignment) -> Result<Finish, Error> {
         self.check_lease()?;
         let name = &assignment.spec.rollout.name;
         let parameters = DeleteParams::default().preconditions(Preconditions {
             uid: current.metadata.uid,
             resource_version: current.metadata.resource_version,
         });
-        match call("delete the assignment", api.delete(name, &parameters)).await {
+        match call("delete the assignment", self.assignments.delete(name, &parameters)).await {
             Ok(_) => {}
             Err(error) if error.is_missing() => {}
             Err(error) if error.is_conflict() => return Err(error.into()),
@@ -306,7 +303,6 @@ impl Reconciler {
     /// Writes the status, if it is new, and then reports it.
     async fn answer(
         &self,
-        api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         mut current: RolloutAssignment,
         answer: Answer,
@@ -320,7 +316,7 @@ impl Reconciler {
         current.status = Some(status.clone());
         let parameters = PostParams { field_manager: Some(AGENT_MANAGER.to_owned()), ..PostParams::default() };
         // With the resourceVersion that was read: a sequence is never given twice.
-        call("write the status", api.replace_status(&name, &parameters, &current)).await?;
+        call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await?;
         if assignment.answered() != Some(status.outcome) {
             let (outcome, said) = (status.outcome.as_str(), &status.message);
             tracing::info!(rollout = name, fence = %assignment.spec.fence, outcome, said, "answered");
@@ -383,7 +379,8 @@ fn is_outdated(known: &RolloutAssignment, current: &RolloutAssignment) -> bool {
     current.spec != known.spec
 }
 
-fn now() -> k8s_openapi::apimachinery::pkg::apis::meta::v1::Time {
+/// The present time in whole seconds, as API servers keep it.
+pub(crate) fn now() -> k8s_openapi::apimachinery::pkg::apis::meta::v1::Time {
     crds::time_from_millis(Timestamp::now().as_millisecond())
 }
 

@@ -295,16 +295,6 @@ impl Percentage {
     /// The share of requests that must succeed unless somebody says otherwise: 99.5%.
     pub const DEFAULT_MINIMUM: Self = Self(995_000);
 
-    /// The percentage for that many millionths; none above 1,000,000.
-    pub fn from_millionths(millionths: u32) -> Option<Self> {
-        (millionths <= Self::FULL).then_some(Self(millionths))
-    }
-
-    /// The percentage in millionths, 0 to 1,000,000.
-    pub fn millionths(self) -> u32 {
-        self.0
-    }
-
     /// The percentage as a number, 0 to 1.
     pub fn share(self) -> f64 {
         f64::from(self.0) / f64::from(Self::FULL)
@@ -312,22 +302,16 @@ impl Percentage {
 }
 
 /// The error for a text that is not a percentage.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("\"{0}\" is not a percentage from \"0%\" to \"100%\" with at most four decimals")]
 pub struct ParsePercentageError(String);
-
-impl fmt::Display for ParsePercentageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\" is not a percentage from \"0%\" to \"100%\" with at most four decimals", self.0)
-    }
-}
-
-impl std::error::Error for ParsePercentageError {}
 
 impl std::str::FromStr for Percentage {
     type Err = ParsePercentageError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        parse_millionths(text).and_then(Self::from_millionths).ok_or_else(|| ParsePercentageError(text.to_owned()))
+        let millionths = parse_millionths(text).filter(|millionths| *millionths <= Self::FULL);
+        millionths.map(Self).ok_or_else(|| ParsePercentageError(text.to_owned()))
     }
 }
 
@@ -389,7 +373,6 @@ impl JsonSchema for Percentage {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
@@ -403,7 +386,7 @@ mod tests {
             ("99.9999%", 999_999),
         ] {
             let share: Percentage = text.parse().unwrap();
-            assert_eq!(share.millionths(), millionths, "{text}");
+            assert_eq!(share.0, millionths, "{text}");
             assert_eq!(share.to_string(), text);
         }
         assert_eq!("100.0%".parse::<Percentage>().unwrap().to_string(), "100%");

@@ -34,16 +34,9 @@ impl IntOrPercent {
 }
 
 /// The error for a string that is not a percentage.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("\"{0}\" is neither a whole number nor a percentage from \"0%\" to \"100%\"")]
 pub struct ParsePercentError(String);
-
-impl fmt::Display for ParsePercentError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\" is neither a whole number nor a percentage from \"0%\" to \"100%\"", self.0)
-    }
-}
-
-impl std::error::Error for ParsePercentError {}
 
 impl std::str::FromStr for IntOrPercent {
     type Err = ParsePercentError;
@@ -122,7 +115,6 @@ impl JsonSchema for IntOrPercent {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

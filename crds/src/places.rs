@@ -88,7 +88,6 @@ fn names_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn places(payload: &str) -> Places {

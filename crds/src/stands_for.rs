@@ -73,7 +73,6 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn assignment(stands_for: &str) -> RolloutAssignment {

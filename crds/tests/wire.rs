@@ -122,12 +122,22 @@ fn words_in_code_are_those_in_the_objects() {
         Outcome::Reverted,
         Outcome::Drifted,
         Outcome::Contended,
+        Outcome::OwnedByGit,
     ];
     for outcome in outcomes {
         assert_eq!(word(serde_json::to_value(outcome).unwrap()), outcome.as_str());
     }
-    let phases =
-        [Phase::Pending, Phase::Progressing, Phase::Verifying, Phase::Paused, Phase::Holding, Phase::Succeeded];
+    let phases = [
+        Phase::Pending,
+        Phase::Progressing,
+        Phase::Verifying,
+        Phase::Paused,
+        Phase::Holding,
+        Phase::Succeeded,
+        Phase::RollingBack,
+        Phase::RolledBack,
+        Phase::Failed,
+    ];
     for phase in phases {
         assert_eq!(word(serde_json::to_value(phase).unwrap()), phase.as_str());
     }

@@ -1,7 +1,6 @@
 //! An Alertmanager of our own on loopback: real, alone, and quick to tell.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,6 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::assets::{Assets, Program};
+use crate::disk;
 use crate::part::{Part, Ready, http_client};
 use crate::ports::Port;
 use crate::process::Launch;
@@ -73,7 +73,7 @@ impl Alertmanager {
     /// Takes a port and writes a configuration by which nobody is told; starts nothing.
     pub fn prepare(assets: &Assets, setup: &Setup<'_>) -> Result<Self> {
         let Setup { name, dir, logs } = setup;
-        fs::create_dir_all(dir).with_context(|| format!("failed to create \"{}\"", dir.display()))?;
+        disk::create_folder(dir)?;
         let file = dir.join("alertmanager.yml");
         let port = Port::take()?;
         let address = format!("127.0.0.1:{}", port.number());
@@ -94,7 +94,7 @@ impl Alertmanager {
     pub fn tells(&self, receivers: &Receivers<'_>) -> Result<()> {
         let text = crds::yaml::to_string(&configuration(receivers));
         let text = text.context("failed to write Alertmanager's configuration")?;
-        fs::write(&self.file, text).with_context(|| format!("failed to write \"{}\"", self.file.display()))
+        disk::write(&self.file, text)
     }
 
     /// The process, as a part of the playground.

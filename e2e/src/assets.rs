@@ -71,7 +71,7 @@ impl Search {
     /// Looks for these programs; obtains nothing.
     pub(crate) fn start(programs: &[Program]) -> Result<Self> {
         let mut search = Self { paths: BTreeMap::new(), missing: Vec::new(), notes: Vec::new() };
-        for origin in Origin::ALL.into_iter().filter(|origin| programs.iter().any(|one| one.origin() == *origin)) {
+        for origin in Origin::ALL.into_iter().filter(|origin| origin.programs().any(|one| programs.contains(&one))) {
             // All that come from there, asked for or not, so that whoever asks next finds the same build.
             let mut absent: BTreeMap<Option<Registry>, Vec<Program>> = BTreeMap::new();
             for program in origin.programs() {

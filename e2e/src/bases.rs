@@ -3,15 +3,15 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
-use serde_json::{Value, json};
+use anyhow::Result;
+use serde_json::Value;
 
 use crate::assets::Assets;
-use crate::playground::charts;
-use crate::repository;
+use crate::playground::charts::{self, NAMESPACE};
+use crate::{objects, repository};
 
 /// The bases: each a folder in `deploy`, with the chart that it is made of.
-pub const BASES: [(&str, &str); 2] = [("hub", "rollout-hub"), ("member", "rollout-member")];
+const BASES: [(&str, &str); 2] = [("hub", "rollout-hub"), ("member", "rollout-member")];
 
 /// The first lines of each file.
 const HEADER: &str =
@@ -20,8 +20,6 @@ const HEADER: &str =
 const LABELS_OF_HELM: [&str; 3] = ["helm.sh/chart", "app.kubernetes.io/managed-by", "app.kubernetes.io/instance"];
 /// Annotation of objects that Helm applies only at some moment, such as before it removes the others.
 const HOOK: &str = "helm.sh/hook";
-/// The namespace that `helm install --create-namespace` makes. Its pods fit the strictest rules.
-const NAMESPACE: &str = "rollout-system";
 
 /// All files that are made of the charts, and what should be in them.
 pub async fn files(assets: &Assets) -> Result<Vec<(PathBuf, String)>> {
@@ -30,7 +28,9 @@ pub async fn files(assets: &Assets) -> Result<Vec<(PathBuf, String)>> {
         let folder = repository().join("deploy").join(base);
         let (before_removal, installed): (Vec<_>, Vec<_>) =
             charts::render(assets, chart, &[]).await?.into_iter().partition(is_hook);
-        files.push((folder.join("install.yaml"), text([namespace()].into_iter().chain(installed))?));
+        // With Helm, `--create-namespace` makes it.
+        let namespace = objects::namespace(NAMESPACE, true);
+        files.push((folder.join("install.yaml"), text([namespace].into_iter().chain(installed))?));
         if !before_removal.is_empty() {
             files.push((folder.join("uninstall.yaml"), text(before_removal.into_iter())?));
         }
@@ -43,18 +43,9 @@ fn is_hook(object: &Value) -> bool {
     object["metadata"]["annotations"].get(HOOK).is_some()
 }
 
-fn namespace() -> Value {
-    let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}})
-}
-
-fn text(objects: impl Iterator<Item = Value>) -> Result<String> {
-    let mut text = HEADER.to_owned();
-    for object in objects.map(plain) {
-        text.push_str("---\n");
-        text.push_str(&crds::yaml::to_string(&object).context("failed to write an object")?);
-    }
-    Ok(text)
+fn text(rendered: impl Iterator<Item = Value>) -> Result<String> {
+    let all: Vec<Value> = rendered.map(plain).collect();
+    Ok(format!("{HEADER}{}", objects::text(&all)?))
 }
 
 /// The object without what is only for Helm, also in its pod template.

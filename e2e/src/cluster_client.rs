@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use crds::WorkloadKind;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::PodTemplateSpec;
+use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
+use k8s_openapi::api::core::v1::{PodTemplateSpec, ServiceAccount};
+use kube::api::PostParams;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
 
@@ -24,6 +26,20 @@ pub async fn client(kubeconfig: &Path) -> Result<Client> {
     config.connect_timeout = Some(CONNECT_DEADLINE);
     config.read_timeout = Some(READ_DEADLINE);
     Client::try_from(config).with_context(say)
+}
+
+/// A new token of a service account. One that is bound to an object ends with it.
+pub(crate) async fn token(
+    accounts: &Api<ServiceAccount>,
+    name: &str,
+    seconds: i64,
+    bound_object_ref: Option<BoundObjectReference>,
+) -> Result<String> {
+    let spec = TokenRequestSpec { expiration_seconds: Some(seconds), bound_object_ref, ..TokenRequestSpec::default() };
+    let request = TokenRequest { spec: Some(spec), ..TokenRequest::default() };
+    let answer = accounts.create_token_request(name, &PostParams::default(), &request).await;
+    let answer = answer.with_context(|| format!("failed to get a token for {name}"))?;
+    answer.status.and_then(|status| status.token).context("the API server answered without a token")
 }
 
 /// A workload as its own status shows it.

@@ -2,25 +2,24 @@
 
 mod commands;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Node;
-use kube::api::{ObjectMeta, PostParams};
+use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio::sync::OnceCell;
 
 use crate::assets::{Assets, Program};
-use crate::cluster_client;
 use crate::harness::wait_for;
 use crate::kubeconfig::{self, Server, User};
 use crate::kubectl::Kubectl;
 use crate::part::{Part, Ready};
 use crate::pki::{self, Authority, write_secret};
 use crate::ports::Port;
+use crate::{cluster_client, disk, objects};
 
 /// Stage objects for kwok: how nodes and pods behave.
 pub(crate) const STAGES: &str = include_str!("control_plane/stages.yaml");
@@ -52,8 +51,6 @@ pub struct Spec {
     pub logs: PathBuf,
     /// Hub or member.
     pub role: Role,
-    /// Makes etcd's writes durable, for tests of power cuts; slower.
-    pub durable: bool,
     /// Address of a collector that its API server sends traces to, as `127.0.0.1:4317`.
     pub collector: Option<String>,
 }
@@ -73,9 +70,8 @@ pub struct ControlPlane {
 impl ControlPlane {
     /// Makes folders, certificates and kubeconfig and takes ports; starts nothing.
     pub fn prepare(assets: &Assets, spec: &Spec) -> Result<Self> {
-        for folder in [&spec.dir, &spec.logs] {
-            fs::create_dir_all(folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;
-        }
+        disk::create_folder(&spec.dir)?;
+        disk::create_folder(&spec.logs)?;
         let [client, peer, secure] = [Port::take()?, Port::take()?, Port::take()?];
         let authority = Authority::new(&format!("{} cluster", spec.name))?;
         let serving = authority.issue_with("kubernetes", "kube-apiserver", &["kubernetes.default.svc"])?;
@@ -90,8 +86,7 @@ impl ControlPlane {
         let admin = User::Certificate(authority.issue("system:masters", "admin")?);
         kubeconfig::write(&kubeconfig, &spec.name, &server, &admin)?;
         if let Some(collector) = &spec.collector {
-            std::fs::write(spec.dir.join(commands::TRACING), commands::tracing(collector))
-                .context("failed to write the configuration of traces")?;
+            disk::write(&spec.dir.join(commands::TRACING), commands::tracing(collector))?;
         }
         let numbers = commands::Ports { etcd: client.number(), etcd_peer: peer.number(), apiserver: secure.number() };
         Ok(Self {
@@ -170,13 +165,7 @@ impl ControlPlane {
     async fn create_nodes(&self, count: u32) -> Result<()> {
         let nodes: Api<Node> = Api::all(self.client().await?);
         for number in 1..=count {
-            let name = format!("node-{number}");
-            let labels = [("kubernetes.io/hostname", name.as_str()), ("kubernetes.io/os", "linux")];
-            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-            let node = Node {
-                metadata: ObjectMeta { name: Some(name), labels: Some(labels.into()), ..ObjectMeta::default() },
-                ..Node::default()
-            };
+            let node = objects::node(&format!("node-{number}"));
             match nodes.create(&PostParams::default(), &node).await {
                 Ok(_) => {}
                 // Its data is from an earlier start.
@@ -224,7 +213,7 @@ fn parts(
     let etcd_ready = Ready::Http { url: format!("http://127.0.0.1:{}/readyz", numbers.etcd), ca: None };
     let api_ready = Ready::Http { url: format!("{}/readyz", server.url), ca: Some(server.ca.clone()) };
     let mut parts = vec![
-        part("etcd", commands::etcd(assets, &spec.dir, numbers, spec.durable), etcd_ready),
+        part("etcd", commands::etcd(assets, &spec.dir, numbers), etcd_ready),
         part("apiserver", commands::apiserver(assets, spec, numbers), api_ready),
     ];
     // Nothing can be asked of these without ports of their own; nodes and workloads show that they work.

@@ -8,7 +8,7 @@ mod view;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -16,26 +16,22 @@ pub use scenario::Scenario;
 pub use screen::Screen;
 pub use view::Colours;
 
+use crate::disk;
 use crate::playground::{Playground, samples};
 use crate::progress::human;
+use scenario::NAME;
 use snapshot::{Observer, Snapshot};
 
+/// Longest time that a rollout may take on a busy machine; each needs about a minute.
+const DEADLINE: Duration = Duration::from_mins(10);
 /// Pause between two pictures: short enough for a countdown that runs smoothly.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The end of a scenario.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// True when it ended as it should, on the hub and on every member's own API server.
-    pub as_expected: bool,
-    /// From `kubectl apply` to the end.
-    pub took: Duration,
-}
-
-/// Applies the scenario's rollout, shows its progress until it ends or its deadline passes, and sums up.
-pub async fn play(playground: &Playground, scenario: &Scenario, screen: &Screen) -> Result<Outcome> {
-    let file = playground.dir().join(format!("{}.yaml", scenario.name));
-    std::fs::write(&file, &scenario.manifest).with_context(|| format!("failed to write \"{}\"", file.display()))?;
+/// Applies the scenario's rollout, shows its progress until it ends or its deadline passes, and sums up. True when it
+/// ended as it should, on the hub and on every member's own API server.
+pub async fn play(playground: &Playground, scenario: &Scenario, screen: &Screen) -> Result<bool> {
+    let file = playground.dir().join(format!("{NAME}.yaml"));
+    disk::write(&file, &scenario.manifest)?;
     introduce(scenario, &file, screen);
     let output = playground.kubectl().apply(&scenario.manifest).await?;
     if !output.success {
@@ -45,20 +41,19 @@ pub async fn play(playground: &Playground, scenario: &Scenario, screen: &Screen)
     screen.line("");
     let observer = Observer::new(playground, scenario).await?;
     let started = Instant::now();
-    let last = follow(&observer, scenario, screen, started).await;
+    let last = follow(&observer, screen, started).await;
     screen.finish();
     let took = started.elapsed();
-    let as_expected = last.is_finished_as(scenario);
     sum_up(playground, scenario, &last, took, screen).await?;
-    Ok(Outcome { as_expected, took })
+    Ok(last.is_finished_as(scenario))
 }
 
-async fn follow(observer: &Observer, scenario: &Scenario, screen: &Screen, started: Instant) -> Snapshot {
+async fn follow(observer: &Observer, screen: &Screen, started: Instant) -> Snapshot {
     let mut before: Option<Snapshot> = None;
     loop {
         let snapshot = observer.look(started.elapsed()).await;
         screen.show(&view::table(&snapshot, screen.colours()), &view::changes(before.as_ref(), &snapshot));
-        if snapshot.is_over() || started.elapsed() > scenario.deadline {
+        if snapshot.is_over || started.elapsed() > DEADLINE {
             return snapshot;
         }
         before = Some(snapshot);
@@ -68,7 +63,7 @@ async fn follow(observer: &Observer, scenario: &Scenario, screen: &Screen, start
 
 fn introduce(scenario: &Scenario, file: &Path, screen: &Screen) {
     screen.line("");
-    screen.line(&scenario.explanation);
+    screen.line(scenario.explanation);
     screen.line("");
     for line in scenario.manifest.lines() {
         screen.line(&format!("    {line}"));
@@ -86,22 +81,16 @@ async fn sum_up(
 ) -> Result<()> {
     let verdict = if last.is_finished_as(scenario) { "as it should" } else { "NOT as it should" };
     screen.line("");
-    screen.line(&format!(
-        "{} ended {verdict}: {} after {}, at step {}",
-        scenario.name,
-        last.phase,
-        human(took),
-        last.step
-    ));
+    screen.line(&format!("{NAME} ended {verdict}: {} after {}, at step {}", last.phase, human(took), last.step));
     for change in view::summary(last, scenario) {
         screen.line(&change);
     }
     let path = "jsonpath={.status.waitingOn.message}";
-    let why = playground.kubectl().run(&["get", "csro", &scenario.name, "-o", path]).await?;
+    let why = playground.kubectl().run(&["get", "csro", NAME, "-o", path]).await?;
     if !why.stdout.trim().is_empty() {
         screen.line(&format!("It says: {}", why.stdout.trim()));
     }
-    let table = playground.kubectl().run(&["get", "csro", &scenario.name]).await?;
+    let table = playground.kubectl().run(&["get", "csro", NAME]).await?;
     screen.line("");
     screen.line("$ kubectl get csro");
     screen.line(table.stdout.trim_end());

@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use crds::WorkloadKind;
 use kube::Client;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::assets::{Assets, Program};
 use crate::cluster_client::{self, WorkloadView};
 use crate::control_plane::{ControlPlane, Role, Spec};
+use crate::lock;
 use crate::progress::{Progress, human};
 
 /// The shortest pause between two looks at a condition.
@@ -78,14 +79,7 @@ impl Drop for TestFolder {
 /// One cluster in a folder of its own, started and ready.
 pub async fn start_cluster(folder: &Path, name: &str, role: Role) -> Result<ControlPlane> {
     let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await?;
-    let spec = Spec {
-        name: name.to_owned(),
-        dir: folder.join(name),
-        logs: folder.join("logs"),
-        role,
-        durable: false,
-        collector: None,
-    };
+    let spec = Spec { name: name.to_owned(), dir: folder.join(name), logs: folder.join("logs"), role, collector: None };
     let plane = ControlPlane::prepare(&assets, &spec)?;
     plane.start().await?;
     Ok(plane)
@@ -155,7 +149,7 @@ impl Sample {
 #[derive(Debug)]
 pub struct Sampler {
     samples: Arc<Mutex<Vec<Sample>>>,
-    task: JoinHandle<()>,
+    task: AbortOnDropHandle<()>,
 }
 
 /// Pause between two samples of a fleet.
@@ -173,7 +167,7 @@ impl Sampler {
             loop {
                 let from = started.elapsed();
                 if let Ok(views) = views(&clients, watched).await {
-                    let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut kept = lock(&kept);
                     if kept.len() < MAX_SAMPLES {
                         kept.push(Sample { from, to: started.elapsed(), views });
                     }
@@ -181,18 +175,12 @@ impl Sampler {
                 sleep(SAMPLE_EVERY).await;
             }
         });
-        Self { samples, task }
+        Self { samples, task: AbortOnDropHandle::new(task) }
     }
 
     /// Ends sampling and hands the samples out.
     pub fn stop(self) -> Vec<Sample> {
         self.task.abort();
-        std::mem::take(&mut *self.samples.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-}
-
-impl Drop for Sampler {
-    fn drop(&mut self) {
-        self.task.abort();
+        std::mem::take(&mut *lock(&self.samples))
     }
 }

@@ -1,7 +1,7 @@
 //! Every image that a Deployment has had, not only those that somebody happened to look at.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::WorkloadKind;
@@ -9,9 +9,10 @@ use futures::StreamExt as _;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{ListParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt as _};
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::harness::WatchedWorkload;
+use crate::lock;
 
 /// Asks the server to end the watch before the client's own deadline for a quiet connection; then it goes on.
 const WATCH_SECONDS: u32 = 15;
@@ -20,7 +21,7 @@ const WATCH_SECONDS: u32 = 15;
 #[derive(Debug)]
 pub struct ImageWatch {
     seen: Arc<Mutex<Result<BTreeSet<String>>>>,
-    task: JoinHandle<()>,
+    task: AbortOnDropHandle<()>,
 }
 
 impl ImageWatch {
@@ -37,21 +38,15 @@ impl ImageWatch {
         let (kept, container) = (Arc::clone(&seen), container.to_owned());
         let task = tokio::spawn(async move {
             let Err(error) = follow(&api, &only, &container, from, &kept).await;
-            *kept.lock().unwrap_or_else(PoisonError::into_inner) = Err(error);
+            *lock(&kept) = Err(error);
         });
-        Ok(Self { seen, task })
+        Ok(Self { seen, task: AbortOnDropHandle::new(task) })
     }
 
     /// Ends the watch and hands the images out.
     pub fn stop(self) -> Result<BTreeSet<String>> {
         self.task.abort();
-        std::mem::replace(&mut *self.seen.lock().unwrap_or_else(PoisonError::into_inner), Ok(BTreeSet::new()))
-    }
-}
-
-impl Drop for ImageWatch {
-    fn drop(&mut self) {
-        self.task.abort();
+        std::mem::replace(&mut *lock(&self.seen), Ok(BTreeSet::new()))
     }
 }
 
@@ -76,7 +71,7 @@ async fn follow(
                 WatchEvent::Error(status) => bail!("the API server ended the watch: {}", status.message),
             };
             version = object.resource_version().context("an object has no resourceVersion")?;
-            if let Ok(images) = &mut *seen.lock().unwrap_or_else(PoisonError::into_inner) {
+            if let Ok(images) = &mut *lock(seen) {
                 images.extend(image(&object, container));
             }
         }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::ByteString;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::pki::{Pair, write_secret};
 
@@ -28,12 +28,18 @@ pub struct Server {
     pub ca: String,
 }
 
-/// Writes a kubeconfig that needs no other file, and can be merged with those of other clusters.
+/// Writes a kubeconfig that only its owner can read.
 pub fn write(path: &Path, cluster: &str, server: &Server, user: &User) -> Result<()> {
+    write_secret(path, &text(cluster, server, user)?)
+}
+
+/// A kubeconfig that can be merged with those of other clusters.
+pub fn text(cluster: &str, server: &Server, user: &User) -> Result<String> {
+    let base64 = |text: &str| ByteString(text.into());
     let user = match user {
         User::Certificate(pair) => json!({
-            "client-certificate-data": base64(&pair.certificate)?,
-            "client-key-data": base64(&pair.key)?,
+            "client-certificate-data": base64(&pair.certificate),
+            "client-key-data": base64(&pair.key),
         }),
         User::Token(token) => json!({ "token": token }),
         User::TokenFile(file) => json!({ "tokenFile": file }),
@@ -43,15 +49,11 @@ pub fn write(path: &Path, cluster: &str, server: &Server, user: &User) -> Result
         "kind": "Config",
         "clusters": [{"name": cluster, "cluster": {
             "server": server.url,
-            "certificate-authority-data": base64(&server.ca)?,
+            "certificate-authority-data": base64(&server.ca),
         }}],
         "users": [{"name": cluster, "user": user}],
         "contexts": [{"name": cluster, "context": {"cluster": cluster, "user": cluster}}],
         "current-context": cluster,
     });
-    write_secret(path, &crds::yaml::to_string(&config).context("failed to write a kubeconfig")?)
-}
-
-fn base64(text: &str) -> Result<Value> {
-    serde_json::to_value(ByteString(text.as_bytes().to_vec())).context("failed to encode a certificate")
+    crds::yaml::to_string(&config).context("failed to write a kubeconfig")
 }

@@ -9,16 +9,19 @@ pub mod bases;
 pub mod cluster_client;
 pub mod control_plane;
 pub mod demo;
+pub mod disk;
 pub mod harness;
 pub mod image_watch;
 pub mod kubeconfig;
 pub mod kubectl;
 pub mod node;
+mod objects;
 pub mod part;
 pub mod pki;
 pub mod playground;
 pub mod ports;
 pub mod process;
+pub mod programs;
 pub mod progress;
 pub mod prometheus;
 pub mod room;
@@ -26,6 +29,7 @@ pub mod signals;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Root of the repository: where `deploy` and the workspace's `Cargo.toml` are.
 pub fn repository() -> PathBuf {
@@ -47,4 +51,9 @@ pub fn exit(result: anyhow::Result<ExitCode>) -> ExitCode {
         eprintln!("error: {error:#}");
         ExitCode::FAILURE
     })
+}
+
+/// Locks a mutex, also after a panic elsewhere: processes must still be ended while a failed test unwinds.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

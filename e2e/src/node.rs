@@ -17,6 +17,7 @@ mod slot;
 mod streaming;
 mod surroundings;
 mod translation;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,17 +29,20 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use futures::{FutureExt as _, StreamExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::{ListParams, ObjectMeta, PartialObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{ListParams, PartialObjectMeta, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 pub use container::Isolation;
 pub use slot::Slot;
 
 use crate::control_plane::{ControlPlane, Role};
 use crate::kubeconfig::Server;
+use crate::objects;
+use crate::programs::OwnPrograms;
+use crate::progress::Progress;
 use pod::PodLife;
 use streaming::StreamingServer;
 use surroundings::Surroundings;
@@ -68,10 +72,20 @@ pub struct Setup {
     pub slots: Vec<Arc<Slot>>,
 }
 
+impl Setup {
+    /// The settings for images of these programs, with this isolation or else the next best, and without slots.
+    pub async fn new(programs: &OwnPrograms, isolation: Isolation, logs: PathBuf, progress: &Progress) -> Result<Self> {
+        let images = images::of(programs).await?;
+        let any_image = images.values().next().context("there is no image")?;
+        let isolation = isolation.or_next_best(any_image, progress).await;
+        Ok(Self { images, isolation, logs, slots: Vec::new() })
+    }
+}
+
 /// The runner of one cluster. Dropping it kills its pods' processes.
 #[derive(Debug)]
 pub struct Runner {
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
     _streaming: Option<StreamingServer>,
 }
 
@@ -109,13 +123,7 @@ impl Runner {
             let server = streaming.insert(StreamingServer::start(plane, &cluster).await?);
             register(&cluster.client, server.port.number()).await?;
         }
-        Ok(Self { task: tokio::spawn(run(Arc::new(cluster))), _streaming: streaming })
-    }
-}
-
-impl Drop for Runner {
-    fn drop(&mut self) {
-        self.task.abort();
+        Ok(Self { _task: AbortOnDropHandle::new(tokio::spawn(run(Arc::new(cluster)))), _streaming: streaming })
     }
 }
 
@@ -132,10 +140,7 @@ fn root(pod: &Path) -> PathBuf {
 /// Makes a node known, as one that is ready.
 async fn register(client: &Client, port: u16) -> Result<()> {
     let nodes: Api<Node> = Api::all(client.clone());
-    let labels = [("kubernetes.io/hostname", NODE), ("kubernetes.io/os", "linux")];
-    let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let metadata = ObjectMeta { name: Some(NODE.to_owned()), labels: Some(labels.into()), ..ObjectMeta::default() };
-    nodes.create(&PostParams::default(), &Node { metadata, ..Node::default() }).await?;
+    nodes.create(&PostParams::default(), &objects::node(NODE)).await?;
     let room = json!({"cpu": "8", "memory": "16Gi", "pods": "50"});
     let status = json!({"status": {
         "capacity": room, "allocatable": room,

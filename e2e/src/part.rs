@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use tokio::time::sleep;
 
+use crate::lock;
 use crate::process::{Launch, Process, tail};
 use crate::progress::human;
 
@@ -56,7 +57,7 @@ impl Part {
     /// A part that is not started yet. `name` is as in `hub/apiserver`.
     pub fn new(name: &str, launch: Launch, logs: &Path, ready: Ready) -> Arc<Self> {
         let part = Self::without_command(name, logs, ready);
-        *part.command() = Some(launch.on_loopback_only());
+        *lock(&part.launch) = Some(launch.on_loopback_only());
         part
     }
 
@@ -108,7 +109,7 @@ impl Part {
         let process = self.run()?;
         let ready = self.await_ready(&process).await;
         if ready.is_err() {
-            *self.process() = None;
+            *lock(&self.process) = None;
             process.stop(STOP_GRACE).await;
         }
         ready
@@ -124,7 +125,7 @@ impl Part {
     pub async fn stop(&self) {
         let _turn = self.turn.lock().await;
         // Taken out first, so that its end is not taken for a death.
-        let process = self.process().take();
+        let process = lock(&self.process).take();
         if let Some(process) = process {
             process.stop(STOP_GRACE).await;
         }
@@ -132,7 +133,7 @@ impl Part {
 
     /// Kills it and waits until it is gone; for `Drop`.
     pub fn kill(&self) {
-        let process = self.process().take();
+        let process = lock(&self.process).take();
         if let Some(process) = process {
             process.kill_and_reap();
         }
@@ -140,7 +141,7 @@ impl Part {
 
     /// The way in which it ended by itself since it was started. Says so once.
     pub fn take_death(&self) -> Option<ExitStatus> {
-        let mut process = self.process();
+        let mut process = lock(&self.process);
         let status = process.as_ref()?.exit_status()?;
         *process = None;
         Some(status)
@@ -153,40 +154,31 @@ impl Part {
 
     /// Gives it a command, and starts that.
     pub(crate) fn run_as(&self, launch: Launch) -> Result<()> {
-        *self.command() = Some(launch);
+        *lock(&self.launch) = Some(launch);
         self.run().map(drop)
     }
 
     /// Takes its command away, and hands its process to the caller, who ends it.
     pub(crate) fn retire(&self) -> Option<Arc<Process>> {
-        *self.command() = None;
-        self.process().take()
-    }
-
-    fn command(&self) -> std::sync::MutexGuard<'_, Option<Launch>> {
-        self.launch.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.launch) = None;
+        lock(&self.process).take()
     }
 
     fn run(&self) -> Result<Arc<Process>> {
         // Held to the end, so that two callers start one process.
-        let command = self.command();
+        let command = lock(&self.launch);
         let launch =
             command.as_ref().with_context(|| format!("{} has no pod: `kubectl get pods -A` says why", self.name))?;
         let process = match self.running() {
             Some(process) => process,
             None => Arc::new(Process::start(launch, &self.log)?),
         };
-        *self.process() = Some(Arc::clone(&process));
+        *lock(&self.process) = Some(Arc::clone(&process));
         Ok(process)
     }
 
     fn running(&self) -> Option<Arc<Process>> {
-        self.process().as_ref().filter(|process| process.exit_status().is_none()).cloned()
-    }
-
-    fn process(&self) -> std::sync::MutexGuard<'_, Option<Arc<Process>>> {
-        // An Option is replaced whole: a panic elsewhere can't have left it half done.
-        self.process.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.process).as_ref().filter(|process| process.exit_status().is_none()).cloned()
     }
 
     async fn await_ready(&self, process: &Process) -> Result<()> {
@@ -211,7 +203,7 @@ impl Part {
     }
 
     fn log_for_errors(&self) -> String {
-        let command = self.command().as_ref().map(Launch::display).unwrap_or_default();
+        let command = lock(&self.launch).as_ref().map(Launch::display).unwrap_or_default();
         format!("its command: {command}\nthe end of \"{}\":\n{}", self.log.display(), self.log_tail())
     }
 }

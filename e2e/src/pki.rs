@@ -1,6 +1,6 @@
 //! Certificates: one authority, and what it signs.
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -11,6 +11,8 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 use reqwest::{Certificate, Client, ClientBuilder, Identity};
+
+use crate::disk;
 
 /// Organization of the controller's replicas.
 pub const REPLICA_ORGANIZATION: &str = "rollout.example.com:replicas";
@@ -126,7 +128,7 @@ impl Authority {
 
     /// Writes `ca.crt`, `tls.crt` and `tls.key`, named as in a `kubernetes.io/tls` Secret, into `folder`.
     pub fn write(&self, pair: &Pair, folder: &Path) -> Result<()> {
-        fs::create_dir_all(folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;
+        disk::create_folder(folder)?;
         write_secret(&folder.join("ca.crt"), &self.certificate)?;
         write_secret(&folder.join("tls.crt"), &pair.certificate)?;
         write_secret(&folder.join("tls.key"), &pair.key)
@@ -149,7 +151,6 @@ pub fn write_secret(path: &Path, text: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
@@ -161,7 +162,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         authority.write(&pair, folder.path()).unwrap();
         for name in ["ca.crt", "tls.crt", "tls.key"] {
-            let mode = fs::metadata(folder.path().join(name)).unwrap().permissions().mode();
+            let mode = std::fs::metadata(folder.path().join(name)).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{name}");
         }
         assert!(pair.key.starts_with("-----BEGIN PRIVATE KEY-----"));

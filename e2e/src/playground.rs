@@ -12,7 +12,6 @@ mod install;
 mod manifests;
 mod metrics;
 mod options;
-mod programs;
 pub mod samples;
 mod socket;
 mod state;
@@ -31,7 +30,6 @@ use kube::Client;
 use tokio::task::JoinHandle;
 
 pub use options::Options;
-pub use programs::Programs as OwnPrograms;
 pub use socket::{Action, ask};
 pub use state::State;
 pub use traffic::{EVERYBODY, Rule};
@@ -41,9 +39,10 @@ use crate::assets::{Assets, Program, Search};
 use crate::control_plane::{ControlPlane, Role, Spec};
 use crate::harness::wait_for;
 use crate::kubectl::Kubectl;
-use crate::node::{self, Runner, Slot, images};
+use crate::node::{self, Runner, Slot};
 use crate::part::{Part, http_client};
 use crate::pki::Authority;
+use crate::programs::OwnPrograms;
 use crate::progress::Progress;
 use crate::prometheus::Prometheus;
 use controllers::Controller;
@@ -72,7 +71,7 @@ pub struct Playground {
 struct Fleet {
     folder: Folder,
     progress: Progress,
-    programs: programs::Programs,
+    programs: OwnPrograms,
     kubectl: PathBuf,
     hub: ControlPlane,
     members: Vec<Member>,
@@ -120,10 +119,7 @@ impl Playground {
         crate::install_crypto_provider();
         let folder = Folder::take(&options.dir)?;
         let (programs, assets) = obtain_programs(&options, &folder, &progress).await?;
-        let images = images::of(&programs).await?;
-        let any_image = images.values().next().context("there is no image")?;
-        let isolation = options.isolation.or_next_best(any_image, &progress).await;
-        let setup = node::Setup { images, isolation, logs: folder.logs(), slots: Vec::new() };
+        let setup = node::Setup::new(&programs, options.isolation, folder.logs(), &progress).await?;
         let fleet = Arc::new(Fleet::prepare(&options, folder, &assets, programs, progress)?);
         let issuer = options.issuer.then(|| Authority::new("playground")).transpose()?;
         let manifests = Manifests { fleet: &fleet, options: &options, assets: &assets, issuer: issuer.as_ref() };
@@ -135,7 +131,7 @@ impl Playground {
         let mut playground = Self { fleet, tasks: Vec::new(), runners, authority };
         if let Some(metrics) = &playground.fleet.metrics {
             let clients = playground.member_clients().await?;
-            playground.tasks.extend(metrics.start_traffic(clients, &playground.fleet.progress).await?);
+            playground.tasks.extend(metrics.traffic.start(clients, &playground.fleet.progress).await?);
             metrics.await_scrape().await?;
         }
         playground.fleet.write_state().await?;
@@ -343,20 +339,16 @@ impl Drop for Playground {
 }
 
 /// Builds our programs and, at the same time, obtains those of others.
-async fn obtain_programs(
-    options: &Options,
-    folder: &Folder,
-    progress: &Progress,
-) -> Result<(programs::Programs, Assets)> {
+async fn obtain_programs(options: &Options, folder: &Folder, progress: &Progress) -> Result<(OwnPrograms, Assets)> {
     let search = Search::start(&options.programs())?;
     let chores = 1 + search.chores();
     let (logs, ours) = (folder.logs(), progress.chore(1, chores));
-    futures::future::try_join(programs::ensure(&logs, &ours), search.finish(progress, 2, chores)).await
+    futures::future::try_join(OwnPrograms::ensure(&logs, &ours), search.finish(progress, 2, chores)).await
 }
 
 fn spec(folder: &Folder, options: &Options, name: &str, dir: &str, role: Role) -> Spec {
     let collector = options.collector.clone();
-    Spec { name: name.to_owned(), dir: folder.path().join(dir), logs: folder.logs(), role, durable: false, collector }
+    Spec { name: name.to_owned(), dir: folder.path().join(dir), logs: folder.logs(), role, collector }
 }
 
 fn prepare_alertmanagers(options: &Options, folder: &Folder, assets: &Assets) -> Result<Vec<Alertmanager>> {
@@ -392,7 +384,7 @@ impl Fleet {
         options: &Options,
         folder: Folder,
         assets: &Assets,
-        programs: programs::Programs,
+        programs: OwnPrograms,
         progress: Progress,
     ) -> Result<Self> {
         let logs = folder.logs();
@@ -527,7 +519,8 @@ impl Fleet {
     }
 }
 
-fn is_reachable(member: &MemberCluster) -> bool {
+/// True if the hub says that it hears the member.
+pub fn is_reachable(member: &MemberCluster) -> bool {
     let conditions = member.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     conditions.iter().any(|condition| condition.type_ == "Reachable" && condition.status == "True")
 }

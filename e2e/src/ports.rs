@@ -5,14 +5,16 @@
 //! from below the kernel's range for outgoing connections, and each is held by a locked file for as long
 //! as its owner lives. The kernel drops the lock with the process, so nothing needs to be cleaned up.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
+
+use crate::disk;
 
 /// Lowest port handed out: below it live the well-known services of a developer's machine.
 const FIRST: u16 = 12_000;
@@ -32,19 +34,19 @@ impl Port {
         // Another user's folder could not be written to.
         let user = fs::metadata("/proc/self").map(|process| process.uid()).unwrap_or_default();
         let folder = std::env::temp_dir().join(format!("clusterrollout-ports-{user}"));
-        fs::create_dir_all(&folder).with_context(|| format!("failed to create \"{}\"", folder.display()))?;
+        disk::create_folder(&folder)?;
         let end = first_outgoing().max(FIRST + 1_000);
         for _ in FIRST..end {
             let number = next(end);
-            if let Some(port) = Self::try_take(folder.join(number.to_string()), number) {
+            if let Some(port) = Self::try_take(&folder.join(number.to_string()), number) {
                 return Ok(port);
             }
         }
         bail!("no free port from {FIRST} to {end} on 127.0.0.1")
     }
 
-    fn try_take(file: PathBuf, number: u16) -> Option<Self> {
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(file).ok()?;
+    fn try_take(file: &Path, number: u16) -> Option<Self> {
+        let lock = disk::lock_file(file).ok()?;
         lock.try_lock().ok()?;
         // A program that knows nothing of our locks may listen there.
         TcpListener::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
@@ -76,7 +78,6 @@ fn first_outgoing() -> u16 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use std::collections::HashSet;
 
     use super::*;
@@ -93,6 +94,6 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let stranger = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let number = stranger.local_addr().unwrap().port();
-        assert!(Port::try_take(folder.path().join("port"), number).is_none());
+        assert!(Port::try_take(&folder.path().join("port"), number).is_none());
     }
 }

@@ -12,7 +12,7 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, Once, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,8 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 use tokio::sync::watch;
+
+use crate::lock;
 
 /// Time that a killed process may take to be gone: the kernel frees an API server's memory in far less.
 const REAP_DEADLINE: Duration = Duration::from_secs(10);
@@ -242,11 +244,6 @@ fn reap(mut child: Child, pid: Pid, ended: &Mutex<Option<ExitStatus>>, exit: &wa
     *ended = status;
     drop(ended);
     exit.send_replace(status);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The guarded value is one word, written whole: a panic elsewhere can't have left it half done.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 type Request = (Command, mpsc::Sender<io::Result<Child>>);

@@ -48,11 +48,6 @@ impl Progress {
     pub fn line(&self, text: impl fmt::Display) {
         (self.sink)(&format!("[{:>8}] {}{text}", human(self.started.elapsed()), self.prefix));
     }
-
-    /// Time since the start.
-    pub fn elapsed(&self) -> Duration {
-        self.started.elapsed()
-    }
 }
 
 /// A duration for people: `4.2 s`, `3 m 40 s`.

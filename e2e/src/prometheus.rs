@@ -1,7 +1,6 @@
 //! A Prometheus of our own on loopback: real, with nothing scraped but what it is told.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,12 +9,13 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::assets::{Assets, Program};
+use crate::disk;
 use crate::part::{Part, Ready, http_client};
 use crate::ports::Port;
 use crate::process::Launch;
 
 /// Pause between two scrapes. Windows of rates must span several scrapes, and here pauses last seconds.
-pub const SCRAPE_EVERY: &str = "1s";
+const SCRAPE_EVERY: &str = "1s";
 
 /// A Prometheus, started and stopped as its part is.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Prometheus {
     /// Writes its configuration and takes a port; starts nothing.
     pub fn prepare(assets: &Assets, setup: &Setup<'_>) -> Result<Self> {
         let Setup { dir, logs, targets, web } = setup;
-        fs::create_dir_all(dir).with_context(|| format!("failed to create \"{}\"", dir.display()))?;
+        disk::create_folder(dir)?;
         let port = Port::take()?;
         let address = format!("127.0.0.1:{}", port.number());
         let scheme = if web.is_some_and(|web| web.contains("tls_server_config")) { "https" } else { "http" };
@@ -83,18 +83,13 @@ impl Prometheus {
 
     /// The present result of an instant query that yields a vector.
     pub async fn query(&self, promql: &str) -> Result<Vec<Series>> {
-        query(&self.url, promql).await
+        ask(&self.url, &[("query", promql)]).await
     }
-}
 
-/// The present result of such a query, of the Prometheus at this base URL.
-pub async fn query(url: &str, promql: &str) -> Result<Vec<Series>> {
-    ask(url, &[("query", promql)]).await
-}
-
-/// The result of such a query at a moment, as RFC 3339 writes it.
-pub async fn query_at(url: &str, promql: &str, at: &str) -> Result<Vec<Series>> {
-    ask(url, &[("query", promql), ("time", at)]).await
+    /// The result of such a query at a moment, as RFC 3339 writes it.
+    pub async fn query_at(&self, promql: &str, at: &str) -> Result<Vec<Series>> {
+        ask(&self.url, &[("query", promql), ("time", at)]).await
+    }
 }
 
 async fn ask(url: &str, parameters: &[(&str, &str)]) -> Result<Vec<Series>> {
@@ -109,7 +104,7 @@ async fn ask(url: &str, parameters: &[(&str, &str)]) -> Result<Vec<Series>> {
 
 fn written(dir: &Path, name: &str, text: &str) -> Result<PathBuf> {
     let file = dir.join(name);
-    fs::write(&file, text).with_context(|| format!("failed to write \"{}\"", file.display()))?;
+    disk::write(&file, text)?;
     Ok(file)
 }
 
@@ -124,9 +119,7 @@ fn configuration(targets: &[(&str, String)]) -> Result<String> {
 
 #[derive(Deserialize)]
 struct Answer {
-    #[serde(default)]
     data: Option<Data>,
-    #[serde(default)]
     error: Option<String>,
 }
 

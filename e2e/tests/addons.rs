@@ -11,12 +11,11 @@ use std::collections::BTreeMap;
 
 use crds::Phase;
 use e2e::harness::TestFolder;
-use e2e::kubectl::Kubectl;
 use e2e::playground::{Options, Playground};
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
-use common::{apply, down, until, up};
+use common::{apply, down, kubectl, until_run, up};
 
 /// Add-ons that are installed side by side: with more of them members answer late on a small machine.
 const AT_ONCE: usize = 2;
@@ -138,10 +137,6 @@ async fn comes_and_goes_back(playground: &Playground, add_on: &AddOn) {
     ends(playground, (add_on.name, 4), (payload(&old), PATIENT), Phase::Succeeded).await;
 }
 
-fn kubectl(playground: &Playground, member: &str) -> Kubectl {
-    playground.member(member).unwrap().kubectl()
-}
-
 /// All objects of an add-on, out of its module, which Go downloads once.
 async fn manifests(playground: &Playground, add_on: &AddOn, version: &str) -> Vec<Value> {
     let module = format!("{}@{version}", add_on.module);
@@ -219,8 +214,7 @@ async fn ends(playground: &Playground, (name, run): (&str, i64), revision: (Vec<
         },
     });
     apply(playground, &rollout.to_string()).await;
-    let what = format!("to be {} in run {run}", phase.as_str());
-    until(playground, name, &what, |status| status.run == run && status.phase == Some(phase)).await;
+    until_run(playground, name, run, phase).await;
 }
 
 /// All that these objects say on each member, but for metadata and status. Those that are not there are left out.

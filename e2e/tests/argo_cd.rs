@@ -40,8 +40,8 @@ async fn argo_cd_itself_follows_a_canary_over_its_clusters_and_lets_go_of_an_ima
     let rules = json!([{"apiGroups": ["argoproj.io"], "resources": ["applications"]}]);
     let options = Options::new(folder.path(), 2, 1).named(&MEMBERS).with_manifests(NAMESPACE, rules);
     // The members are known to Argo CD alone.
-    let options = options.with_hub_member().with_apart(&MEMBERS).with_inventory("argo-cd", NAMESPACE);
-    let playground = up(options).await;
+    let options = options.with_apart(&MEMBERS).with_inventory("argo-cd", NAMESPACE);
+    let playground = up(Options { hub_member: true, ..options }).await;
     let repository = repository(folder.path()).await;
     let argo_cd = ArgoCd::start(&playground, folder.path()).await;
     playground.kubectl().apply_server_side(&objects(&playground, &repository)).await.unwrap();

@@ -56,7 +56,7 @@ async fn a_run_is_one_trace_over_all_programs_and_outlives_a_dead_collector() {
     let collector = Part::new("collector", launch, &logs, Ready::AtOnce);
     collector.start().await.unwrap();
 
-    let playground = up(Options::new(folder.path(), 2, 1).with_collector(&address)).await;
+    let playground = up(Options { collector: Some(address), ..Options::new(folder.path(), 2, 1) }).await;
     let strategy = "{canary: {steps: [{setWeight: 50, pause: 2}], soakSeconds: 1}}";
     let checkout = |image| rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", image, strategy);
     apply(&playground, &checkout(V2)).await;

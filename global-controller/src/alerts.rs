@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use federated_store::Store;
 use rollout_core::Alert;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -31,9 +32,10 @@ pub use receiver::Receiver;
 
 use crate::bus::Dirty;
 use crate::config::ReceiverConfig;
-use crate::fault;
+use crate::metrics::Metrics;
+use crate::pictures::Pictures;
 use crate::remote::Secrets;
-use crate::world::World;
+use crate::{fault, mirror};
 use picture::Picture;
 
 /// Facts that come together are told together.
@@ -59,14 +61,20 @@ pub struct AlertBatch {
 }
 
 /// Tells Alertmanagers while this replica leads.
-pub(crate) async fn run(world: Arc<World>, secrets: Secrets, stop: CancellationToken) {
+pub(crate) async fn run(
+    pictures: Arc<Pictures>,
+    store: Store,
+    metrics: Arc<Metrics>,
+    secrets: Secrets,
+    stop: CancellationToken,
+) {
     let (told, _) = watch::channel(Arc::new(AlertBatch::default()));
     let picture = Picture::default();
-    let figures = world.metrics.alerts.clone();
-    let mut teller = Teller { world, secrets, picture, told, listeners: Vec::new(), tasks: JoinSet::new() };
+    let figures = metrics.alerts.clone();
+    let mut teller = Teller { pictures, metrics, secrets, picture, told, listeners: Vec::new(), tasks: JoinSet::new() };
     tokio::select! {
         () = stop.cancelled() => {}
-        () = teller.run() => {}
+        () = teller.run(&store) => {}
     }
     // Only the leader knows how the Alertmanagers are.
     teller.tasks.shutdown().await;
@@ -77,7 +85,8 @@ pub(crate) async fn run(world: Arc<World>, secrets: Secrets, stop: CancellationT
 }
 
 struct Teller {
-    world: Arc<World>,
+    pictures: Arc<Pictures>,
+    metrics: Arc<Metrics>,
     secrets: Secrets,
     picture: Picture,
     told: watch::Sender<Arc<AlertBatch>>,
@@ -87,10 +96,10 @@ struct Teller {
 }
 
 impl Teller {
-    async fn run(&mut self) {
-        let mut changes = self.world.pictures.bus.subscribe();
+    async fn run(&mut self, store: &Store) {
+        let mut changes = self.pictures.bus.subscribe();
         // What was over for the leader before must not be told as if it lasted.
-        self.world.catch_up().await;
+        mirror::catch_up(&self.pictures, store).await;
         self.await_hub().await;
         let mut refresh_at = Instant::now();
         loop {
@@ -104,10 +113,10 @@ impl Teller {
             let now = Instant::now();
             let refresh = refresh_at <= now;
             if refresh {
-                refresh_at = now + self.world.pictures.settings().alerts.resend;
+                refresh_at = now + self.pictures.settings().alerts.resend;
             }
             self.follow_settings();
-            if self.picture.update(&self.world.pictures, &dirty, refresh) || dirty.everything || refresh {
+            if self.picture.update(&self.pictures, &dirty, refresh) || dirty.everything || refresh {
                 self.tell();
             }
         }
@@ -115,16 +124,16 @@ impl Teller {
 
     async fn await_hub(&self) {
         let patience = Instant::now() + LIST_PATIENCE;
-        while !self.world.pictures.hub().is_complete() && Instant::now() < patience {
+        while !self.pictures.hub().is_complete() && Instant::now() < patience {
             tokio::time::sleep(INCOMPLETE_PAUSE).await;
         }
     }
 
     /// Begins to tell receivers that are new in the configuration, or changed in it, and leaves the others alone.
     fn follow_settings(&mut self) {
-        let settings = self.world.pictures.settings();
+        let settings = self.pictures.settings();
         let wanted = &settings.alerts.alertmanagers;
-        let (figures, tasks) = (&self.world.metrics.alerts, &mut self.tasks);
+        let (figures, tasks) = (&self.metrics.alerts, &mut self.tasks);
         self.listeners.retain(|(listener, task)| {
             let stays = wanted.contains(listener) && !task.is_finished();
             if !stays {
@@ -150,15 +159,15 @@ impl Teller {
             && error.is_panic()
         {
             tracing::error!(%error, "telling somebody of alerts panicked; it begins anew");
-            self.world.metrics.invariant_violations.inc();
+            self.metrics.invariant_violations.inc();
             tokio::time::sleep(PANIC_PAUSE).await;
         }
     }
 
     fn tell(&self) {
-        let settings = self.world.pictures.settings();
+        let settings = self.pictures.settings();
         let told = AlertBatch {
-            alerts: self.picture.alerts(&self.world.pictures.incidents.alerts(), &settings.alerts.labels),
+            alerts: self.picture.alerts(&self.pictures.incidents.alerts(), &settings.alerts.labels),
             external_url: settings.alerts.external_url.clone(),
             resend: settings.alerts.resend,
         };
@@ -166,11 +175,11 @@ impl Teller {
         if *before == told {
             return;
         }
-        self.world.metrics.alerts.set_firing(&told.alerts);
+        self.metrics.alerts.set_firing(&told.alerts);
         let fact = |alert: &Alert| (alert.labels.clone(), alert.since, alert.until);
         let known: BTreeSet<_> = before.alerts.iter().map(fact).collect();
         if told.alerts.iter().any(|alert| !known.contains(&fact(alert))) {
-            fault::pass(&self.world, fault::Stage::Tell);
+            fault::pass(fault::Stage::Tell);
         }
         self.told.send_replace(Arc::new(told));
     }

@@ -7,11 +7,11 @@ use anyhow::{Context as _, Result, bail};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::config::{Config, Credentials, SourceConfig};
+use crate::config::{Credentials, SourceConfig};
 use crate::measure::{Answer, Figures, Labels, Sources};
 use crate::remote::Secrets;
 use crate::serve::hub_client;
-use crate::store_command::{CONFIG, ID};
+use crate::store_command::{CONFIG, ID, read_config};
 
 /// Longest wait for an answer, with all retries: a person watches.
 const DEADLINE: Duration = Duration::from_mins(2);
@@ -35,8 +35,7 @@ pub struct Arguments {
 /// Asks, and prints one line for each series of the answer. No answer is an error.
 pub async fn run(arguments: Arguments) -> Result<()> {
     let Arguments { config: path, id, source, query } = arguments;
-    let config = Config::read(&path, id.as_deref(), None)
-        .with_context(|| format!("unfit configuration '{}'", path.display()))?;
+    let config = read_config(&path, id.as_deref())?;
     let source = find(&config.settings.sources, source.as_deref())?;
     let _ = rustls::crypto::ring::default_provider().install_default();
     let secrets = match source.credentials {

@@ -71,17 +71,20 @@ pub struct Settings {
 
 /// The hub.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Hub {
     /// Kubeconfig; absent: the pod's own service account.
-    #[serde(default)]
     pub kubeconfig: Option<PathBuf>,
     /// Namespace of the `ConfigMap` `rollout-epoch`.
-    #[serde(default = "default_namespace")]
     pub namespace: String,
     /// The member that is the hub itself: its agent changes objects on the hub that stand for members.
-    #[serde(default = "default_member")]
     pub member: String,
+}
+
+impl Default for Hub {
+    fn default() -> Self {
+        Self { kubeconfig: None, namespace: DEFAULT_NAMESPACE.to_owned(), member: "hub".to_owned() }
+    }
 }
 
 /// Addresses to listen on.
@@ -296,16 +299,13 @@ impl Problems {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct File {
-    #[serde(default)]
     id: Option<String>,
     #[serde(default)]
     data_dir: PathBuf,
-    #[serde(default = "in_cluster")]
+    #[serde(default)]
     hub: Hub,
     listen: Listen,
-    #[serde(default)]
     tls: Option<certificates::Tls>,
-    #[serde(default)]
     enrolment: Option<certificates::Section>,
     #[serde(default)]
     people: People,
@@ -335,16 +335,14 @@ pub enum LoginAt {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 struct People {
-    #[serde(default)]
     login: LoginAt,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 struct Operations {
-    #[serde(default)]
     login: bool,
 }
 
@@ -355,9 +353,7 @@ struct StoreSection {
     replicas: Vec<Replica>,
     #[serde(default)]
     join: bool,
-    #[serde(default)]
     stateful_set: Option<String>,
-    #[serde(default)]
     etcd: Option<etcd::Section>,
     #[serde(default)]
     history: history::Section,
@@ -379,27 +375,13 @@ impl Replica {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 struct Log {
-    #[serde(default)]
     format: LogFormat,
-}
-
-fn default_namespace() -> String {
-    DEFAULT_NAMESPACE.to_owned()
-}
-
-fn default_member() -> String {
-    "hub".to_owned()
-}
-
-fn in_cluster() -> Hub {
-    Hub { kubeconfig: None, namespace: default_namespace(), member: default_member() }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const GOOD: &str = "
@@ -422,7 +404,7 @@ store:
         let config = Config::parse(GOOD, None, None).unwrap();
         assert_eq!(config.settings.gates.when_unconfigured, crds::GateMode::Hold);
         assert_eq!(config.log_format, LogFormat::Json);
-        assert_eq!(config.hub, in_cluster());
+        assert_eq!(config.hub, Hub::default());
     }
 
     #[test]

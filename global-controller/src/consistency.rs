@@ -9,10 +9,11 @@ mod survey;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use federated_store::ReadError;
+use federated_store::{ReadError, Store};
 use serde::Serialize;
 
-use crate::world::World;
+use crate::metrics::Metrics;
+use crate::pictures::Pictures;
 use survey::Survey;
 
 /// Keys read at once.
@@ -77,14 +78,14 @@ impl Fault {
 ///
 /// The two pictures move while they are looked at, and pages of the store are no snapshot. What is seen half done at
 /// one look is whole at the next, so a fault counts if two looks, one after the other, find the same.
-pub(crate) async fn check(world: &Arc<World>) -> Result<Findings, Error> {
-    let (checked, mut faults) = look(world).await?;
+pub(crate) async fn check(pictures: &Arc<Pictures>, store: &Store, metrics: &Metrics) -> Result<Findings, Error> {
+    let (checked, mut faults) = look(pictures, store).await?;
     if !faults.is_empty() {
-        let (_, again) = look(world).await?;
+        let (_, again) = look(pictures, store).await?;
         faults.retain(|fault| again.contains(fault));
     }
     let found = faults.len();
-    world.metrics.consistency_faults.set(i64::try_from(found).unwrap_or(i64::MAX));
+    metrics.consistency_faults.set(i64::try_from(found).unwrap_or(i64::MAX));
     let faults: Vec<Fault> = faults.into_iter().take(MAX_LISTED).collect();
     for Fault { subject, broken } in &faults {
         tracing::error!(subject, broken, "inconsistent");
@@ -92,24 +93,24 @@ pub(crate) async fn check(world: &Arc<World>) -> Result<Findings, Error> {
     Ok(Findings { checked, found, faults })
 }
 
-async fn look(world: &Arc<World>) -> Result<(CheckExtent, BTreeSet<Fault>), Error> {
-    if !world.pictures.hub().is_complete() || !world.pictures.mirror().is_whole() {
+async fn look(pictures: &Arc<Pictures>, store: &Store) -> Result<(CheckExtent, BTreeSet<Fault>), Error> {
+    if !pictures.hub().is_complete() || !pictures.mirror().is_whole() {
         return Err(Error::Incomplete);
     }
-    let pictures = Arc::clone(&world.pictures);
+    let pictures = Arc::clone(pictures);
     // Not on a thread that serves: it computes a decision about each rollout.
     let (rollouts, mut faults) = tokio::task::spawn_blocking(move || lints::all(&pictures)).await?;
-    let survey = read(world).await?;
+    let survey = read(store).await?;
     faults.extend(survey.faults());
     let checked =
         CheckExtent { rollouts, keys: survey.keys, unknown_keys: survey.unknown_keys, revision: survey.revision };
     Ok((checked, faults))
 }
 
-async fn read(world: &World) -> Result<Survey, ReadError> {
+async fn read(store: &Store) -> Result<Survey, ReadError> {
     let (mut survey, mut after) = (Survey::default(), None::<String>);
     loop {
-        let page = world.store.range("", after.as_deref(), PAGE).await?;
+        let page = store.range("", after.as_deref(), PAGE).await?;
         survey.revision = page.revision;
         for item in &page.items {
             survey.add(item);

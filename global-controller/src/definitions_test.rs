@@ -1,13 +1,11 @@
 //! The definitions of a release, on hubs that have others or give no right to them.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::test_hub::NotingHub;
-use crate::test_scene::in_time;
+use crate::test_world::in_time;
 
 fn of_release(release: &str) -> Value {
     let mut definition = CustomResourceDefinition::default();

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crds::{Fence as AssignmentFence, Revision};
-use federated_store::Fence;
+use federated_store::{Fence, Store};
 use kube::ResourceExt as _;
 use rollout_core::replay::RecordedInputs;
 use rollout_core::{Decider, Decision, Inputs, Map, MemberFacts, Millis, News, is_recovering, lint_decision};
@@ -20,12 +20,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::bus::{Dirty, Subscription};
-use crate::clock;
 use crate::http::went_back;
 use crate::loss::Loss;
-use crate::pictures::Look;
+use crate::pictures::{Look, Pictures};
 use crate::records::Proof;
 use crate::world::World;
+use crate::{clock, mirror};
 pub(crate) use commit::{KEPT_DECISIONS, MOVED_AT_ONCE};
 pub(crate) use epoch::{EpochKeeper, is_credible};
 pub(crate) use recorder::Recorder;
@@ -56,10 +56,10 @@ pub(crate) async fn run(world: Arc<World>, keeper: EpochKeeper, fence: Fence, st
 async fn drive(world: &World, keeper: &EpochKeeper, fence: Fence) {
     let mut changes = world.pictures.bus.subscribe();
     loop {
-        let epoch = epoch::ensure(world, keeper, fence).await;
+        let epoch = epoch::ensure(&world.pictures, &world.store, &world.metrics, keeper, fence).await;
         tracing::info!(epoch, term = fence.0, "deciding");
         let mut driver = Driver::new(world, fence, epoch);
-        await_pictures(world).await;
+        await_pictures(&world.pictures, &world.store).await;
         let ended = match driver.recover().await {
             Some(ended) => ended,
             None => driver.go_on(&mut changes).await,
@@ -74,12 +74,12 @@ async fn drive(world: &World, keeper: &EpochKeeper, fence: Fence) {
 /// Waits until the pictures of hub and store are complete and as new as this term. A hub that is away doesn't keep
 /// the driver from what may go on without it, but a short wait keeps it from calling a hub silent that only was not
 /// listed yet.
-async fn await_pictures(world: &World) {
-    world.catch_up().await;
+async fn await_pictures(pictures: &Pictures, store: &Store) {
+    mirror::catch_up(pictures, store).await;
     let patience = Instant::now() + LIST_PATIENCE;
     loop {
-        let complete = world.pictures.hub().is_complete() && world.pictures.is_mirrored();
-        let fresh = world.pictures.hub().is_fresh(Instant::now());
+        let complete = pictures.hub().is_complete() && pictures.is_mirrored();
+        let fresh = pictures.hub().is_fresh(Instant::now());
         if complete && (fresh || Instant::now() > patience) {
             return;
         }
@@ -192,7 +192,7 @@ impl<'a> Driver<'a> {
         };
         if let Some(proof) = loss {
             // Whether it was written shows in the mirror; if not, the next look tries again.
-            let _ = went_back::record(self.world, self.fence, proof).await;
+            let _ = went_back::record(&self.world.store, self.fence, proof).await;
             return Turn::Done;
         }
         if !self.is_ours(uid) {

@@ -13,11 +13,12 @@ mod stage;
 use std::path::PathBuf;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use federated_store::{Leadership, Store};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use tokio::sync::watch;
 
 pub(crate) use self::stage::Stage;
-use crate::world::World;
 
 /// The environment variable that names the file.
 const VARIABLE: &str = "CLUSTERROLLOUT_FAULT_FILE";
@@ -42,6 +43,7 @@ impl Stage {
 #[derive(Debug)]
 struct FaultFile {
     file: PathBuf,
+    leadership: watch::Receiver<Leadership>,
     passages: Mutex<Passages>,
 }
 
@@ -54,20 +56,20 @@ struct Passages {
 static ARMED: OnceLock<Option<FaultFile>> = OnceLock::new();
 
 /// Reads the environment. What is not armed at the start of the process never is.
-pub(crate) fn arm() {
+pub(crate) fn arm(store: &Store) {
     let file = std::env::var_os(VARIABLE).map(PathBuf::from);
     if let Some(file) = &file {
         let file = file.display();
         tracing::warn!(%file, "{VARIABLE} is set, which is for tests only: this process kills itself as that file says");
     }
     // The variable doesn't change while the process runs: a second call would say the same.
-    let _ = ARMED.set(file.map(|file| FaultFile { file, passages: Mutex::default() }));
+    let _ = ARMED.set(file.map(|file| FaultFile { file, leadership: store.leadership(), passages: Mutex::default() }));
 }
 
 /// Notes that this process passes `stage`. It does not return if it is to die here.
-pub(crate) fn pass(world: &World, stage: Stage) {
+pub(crate) fn pass(stage: Stage) {
     let Some(Some(armed)) = ARMED.get() else { return };
-    let leads = world.store.leadership().borrow().fence.is_some();
+    let leads = armed.leadership.borrow().fence.is_some();
     if leads && armed.is_due(stage) {
         // Who removes it dies; whoever else has read it lives.
         let ours = std::fs::remove_file(&armed.file).is_ok();
@@ -123,7 +125,6 @@ fn parse(text: &str) -> Option<(Stage, u32)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
@@ -148,7 +149,8 @@ mod tests {
     #[test]
     fn passages_are_counted_from_when_the_file_says_so() {
         let folder = tempfile::tempdir().unwrap();
-        let armed = FaultFile { file: folder.path().join("fault"), passages: Mutex::default() };
+        let leadership = watch::Sender::default().subscribe();
+        let armed = FaultFile { file: folder.path().join("fault"), leadership, passages: Mutex::default() };
         assert!(!armed.is_due(Stage::Act), "there is no file");
         std::fs::write(&armed.file, "act:2").unwrap();
         let due: Vec<bool> =

@@ -7,6 +7,7 @@ pub(crate) mod enrolment;
 mod events;
 pub(crate) mod guard;
 mod history;
+mod intake;
 pub(crate) mod login;
 pub(crate) mod operations;
 pub(crate) mod people;
@@ -42,7 +43,7 @@ mod people_test;
 #[cfg(test)]
 mod reports_test;
 #[cfg(test)]
-mod test_calls;
+pub(crate) mod test_calls;
 #[cfg(test)]
 mod test_users;
 #[cfg(test)]

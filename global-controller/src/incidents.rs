@@ -212,22 +212,23 @@ fn remedy<K: Resource<DynamicType = ()>>(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::panic, clippy::unwrap_used)]
-    use crate::test_world::open;
+    use crate::test_replica::Replica;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_panic_concerns_one_rollout_and_is_told_until_it_is_over() {
-        let folder = tempfile::tempdir().unwrap();
-        let world = open(folder.path()).await;
-        assert_eq!(world.pictures.contain("sound", || 7), Some(7));
-        assert_eq!(world.pictures.contain("broken", || -> i32 { panic!("a query that nobody has thought of") }), None);
-        let alerts = world.pictures.incidents.alerts();
+        let replica = Replica::unread().await;
+        assert_eq!(replica.pictures.contain("sound", || 7), Some(7));
+        assert_eq!(
+            replica.pictures.contain("broken", || -> i32 { panic!("a query that nobody has thought of") }),
+            None
+        );
+        let alerts = replica.pictures.incidents.alerts();
         assert_eq!(alerts.len(), 1);
         assert!(alerts[0].description.contains("delete it (kubectl delete clusterscoperollouts broken)"), "{alerts:?}");
-        let told = || world.metrics.encode().unwrap().contains("name=\"broken\"");
+        let told = || replica.metrics.encode().unwrap().contains("name=\"broken\"");
         assert!(told());
-        world.pictures.incidents.end_panic("broken");
-        assert!(world.pictures.incidents.alerts().is_empty() && !told());
-        world.store.clone().close().await;
+        replica.pictures.incidents.end_panic("broken");
+        assert!(replica.pictures.incidents.alerts().is_empty() && !told());
+        replica.close().await;
     }
 }

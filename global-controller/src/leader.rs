@@ -78,12 +78,25 @@ async fn changed(leadership: &mut tokio::sync::watch::Receiver<federated_store::
 }
 
 fn start(tasks: &mut JoinSet<()>, world: &Arc<World>, tools: &Tools, fence: Fence, term: &CancellationToken) {
-    tasks.spawn(presence::judge(Arc::clone(world), fence, term.clone()));
+    let World { pictures, store, metrics, .. } = world.as_ref();
+    tasks.spawn(presence::judge(Arc::clone(pictures), store.clone(), fence, term.clone()));
     tasks.spawn(driver::run(Arc::clone(world), tools.epoch.clone(), fence, term.clone()));
     tasks.spawn(act::webhook::run(Arc::clone(world), Arc::clone(&tools.agents), term.clone()));
     tasks.spawn(measure::measure(Arc::clone(world), fence, term.clone()));
-    tasks.spawn(publish::run(Arc::clone(world), tools.hub.clone(), term.clone()));
-    tasks.spawn(alerts::run(Arc::clone(world), tools.secrets.clone(), term.clone()));
+    tasks.spawn(publish::run(
+        Arc::clone(pictures),
+        store.clone(),
+        Arc::clone(metrics),
+        tools.hub.clone(),
+        term.clone(),
+    ));
+    tasks.spawn(alerts::run(
+        Arc::clone(pictures),
+        store.clone(),
+        Arc::clone(metrics),
+        tools.secrets.clone(),
+        term.clone(),
+    ));
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! The leader's tasks together, from the begin of a term to its end.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
@@ -11,12 +9,14 @@ use serde_json::json;
 use super::*;
 use crate::keys;
 use crate::test_hub::NotingHub;
-use crate::test_scene::{Scene, checkout, in_time, until};
+use crate::test_objects::checkout;
+use crate::test_replica::Replica;
+use crate::test_world::{in_time, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_term_begins_with_fresh_lists_and_ends_in_order_although_the_hub_hangs() {
-    let scene = Scene::open().await;
-    scene.put(keys::EPOCH, &7).await;
+    let replica = Replica::open().await;
+    replica.put(keys::EPOCH, &7).await;
     let mut hub = NotingHub::new(StatusCode::OK);
     hub.hangs_at = Some("/");
     let tools = Tools {
@@ -25,20 +25,20 @@ async fn a_term_begins_with_fresh_lists_and_ends_in_order_although_the_hub_hangs
         agents: Arc::new(|_| Ok(reqwest::Client::new())),
         secrets: Secrets::none(),
     };
-    let (world, stop) = (&scene.world, CancellationToken::new());
-    let leading = tokio::spawn(run(Arc::clone(world), tools, stop.clone()));
-    until(|| *world.pictures.relist.borrow() == 1).await;
-    scene.list(vec![checkout(&json!({}))]);
-    until(|| world.pictures.mirror().rollout("u").is_some()).await;
-    until(|| hub.take().iter().any(|(line, _)| line.ends_with("/checkout/status"))).await;
-    assert_eq!(world.metrics.leading.get(), 1);
+    let stop = CancellationToken::new();
+    let leading = tokio::spawn(run(Arc::clone(&replica.world), tools, stop.clone()));
+    until("a fresh list", || *replica.pictures.relist.borrow() == 1).await;
+    replica.list(vec![checkout(&json!({}))]);
+    until("a decision", || replica.pictures.mirror().rollout("u").is_some()).await;
+    until("a status", || hub.take().iter().any(|(line, _)| line.ends_with("/checkout/status"))).await;
+    assert_eq!(replica.metrics.leading.get(), 1);
 
     stop.cancel();
     in_time(leading).await.unwrap();
-    assert_eq!(world.metrics.leading.get(), 0);
-    assert_eq!(world.pictures.judging_since.load(Ordering::Relaxed), 0);
-    assert_eq!(world.pictures.presence().grace_until(), None, "only a leader judges who is heard");
-    scene.close().await;
+    assert_eq!(replica.metrics.leading.get(), 0);
+    assert_eq!(replica.pictures.judging_since.load(Ordering::Relaxed), 0);
+    assert_eq!(replica.pictures.presence().grace_until(), None, "only a leader judges who is heard");
+    replica.close().await;
 }
 
 #[tokio::test]

@@ -57,7 +57,9 @@ pub mod strangers;
 #[cfg(test)]
 mod test_hub;
 #[cfg(test)]
-mod test_scene;
+mod test_objects;
+#[cfg(test)]
+mod test_replica;
 #[cfg(test)]
 mod test_story;
 #[cfg(test)]

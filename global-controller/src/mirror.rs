@@ -12,7 +12,7 @@ use rollout_core::{HeardAlerts, Map, RolloutState, Samples};
 use serde::de::DeserializeOwned;
 
 pub(crate) use claims::ClaimIndex;
-pub(crate) use follow::run as follow;
+pub(crate) use follow::{catch_up, follow};
 
 use crate::bus::Change;
 use crate::keys::Key;

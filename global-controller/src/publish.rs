@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use federated_store::Store;
 use futures::StreamExt as _;
 use kube::{Client, ResourceExt as _};
 use tokio::time::Instant;
@@ -22,7 +23,9 @@ pub(crate) use figures::Figures;
 
 use crate::bus::Dirty;
 use crate::hub::actions::is_settled;
-use crate::world::World;
+use crate::metrics::Metrics;
+use crate::mirror;
+use crate::pictures::Pictures;
 
 /// Changes that come together are written together: ten reports in a row make one patch.
 const GATHER: Duration = Duration::from_millis(100);
@@ -58,33 +61,41 @@ enum Lane {
 }
 
 /// Publishes while this replica leads.
-pub(crate) async fn run(world: Arc<World>, client: Client, stop: CancellationToken) {
-    let publisher = || Publisher { world: &world, client: client.clone(), retries: BTreeMap::new() };
+pub(crate) async fn run(
+    pictures: Arc<Pictures>,
+    store: Store,
+    metrics: Arc<Metrics>,
+    client: Client,
+    stop: CancellationToken,
+) {
+    let publisher =
+        || Publisher { pictures: &pictures, metrics: &metrics, client: client.clone(), retries: BTreeMap::new() };
     tokio::select! {
         () = stop.cancelled() => {}
-        () = publisher().run(Lane::Rollouts) => {}
-        () = publisher().run(Lane::Members) => {}
+        () = publisher().run(&store, Lane::Rollouts) => {}
+        () = publisher().run(&store, Lane::Members) => {}
     }
-    world.metrics.rollouts.end();
+    metrics.rollouts.end();
 }
 
 struct Publisher<'a> {
-    world: &'a World,
+    pictures: &'a Pictures,
+    metrics: &'a Metrics,
     client: Client,
     /// The time at which to try again what failed, and how long to wait after the next failure.
     retries: BTreeMap<Object, (Instant, Duration)>,
 }
 
 impl Publisher<'_> {
-    async fn run(mut self, lane: Lane) {
-        let mut changes = self.world.pictures.bus.subscribe();
+    async fn run(mut self, store: &Store, lane: Lane) {
+        let mut changes = self.pictures.bus.subscribe();
         let mut resync_at = Instant::now();
         // An older state must not overwrite what the leader before has published.
-        self.world.catch_up().await;
+        mirror::catch_up(self.pictures, store).await;
         loop {
             let next = self.retries.values().map(|(at, _)| *at).chain([resync_at]).min();
             let dirty = changes.next(GATHER, next).await;
-            while !self.world.pictures.hub().is_complete() || !self.world.pictures.is_mirrored() {
+            while !self.pictures.hub().is_complete() || !self.pictures.is_mirrored() {
                 tokio::time::sleep(INCOMPLETE_PAUSE).await;
             }
             let now = Instant::now();
@@ -95,11 +106,8 @@ impl Publisher<'_> {
             let objects = self.concerned(lane, dirty, resync, now);
             self.publish(objects).await;
             if resync && lane == Lane::Rollouts {
-                self.world
-                    .metrics
-                    .rollouts
-                    .retain(&self.world.pictures.hub().rollouts().map(|(name, _)| name.clone()).collect());
-                actions::retire(&self.world.pictures, &self.client).await;
+                self.metrics.rollouts.retain(&self.pictures.hub().rollouts().map(|(name, _)| name.clone()).collect());
+                actions::retire(self.pictures, &self.client).await;
             }
         }
     }
@@ -110,13 +118,13 @@ impl Publisher<'_> {
         let due = self.retries.iter().filter(|(_, (at, _))| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<Object> = due.collect();
         if lane == Lane::Members {
-            let hub = self.world.pictures.hub();
+            let hub = self.pictures.hub();
             let members = if all { hub.members().map(|(name, _)| name.clone()).collect() } else { members };
             objects.extend(members.into_iter().map(Object::Member));
             return objects;
         }
-        let claimants = self.world.pictures.rollouts_on(&claims);
-        let hub = self.world.pictures.hub();
+        let claimants = self.pictures.rollouts_on(&claims);
+        let hub = self.pictures.hub();
         // Whether a member is heard shows in every rollout that has it.
         if all || !members.is_empty() {
             objects.extend(hub.uids().cloned().map(Object::Rollout));
@@ -131,16 +139,16 @@ impl Publisher<'_> {
     }
 
     async fn publish(&mut self, objects: BTreeSet<Object>) {
-        let (world, client) = (self.world, &self.client);
+        let (pictures, metrics, client) = (self.pictures, self.metrics, &self.client);
         // Only rollouts need them.
-        let facts = &LazyLock::new(|| world.pictures.member_facts());
+        let facts = &LazyLock::new(|| pictures.member_facts());
         let writes = objects.into_iter().map(|object| async move {
             let started = std::time::Instant::now();
             let write = async {
                 match &object {
-                    Object::Rollout(uid) => rollouts::publish(world, client, uid, facts).await,
-                    Object::Member(name) => members::publish(&world.pictures, client, name).await,
-                    Object::Action(name) => actions::publish(&world.pictures, client, name).await,
+                    Object::Rollout(uid) => rollouts::publish(pictures, &metrics.rollouts, client, uid, facts).await,
+                    Object::Member(name) => members::publish(pictures, client, name).await,
+                    Object::Action(name) => actions::publish(pictures, client, name).await,
                 }
             };
             let result = match tokio::time::timeout(DEADLINE, write).await {
@@ -148,7 +156,7 @@ impl Publisher<'_> {
                 Err(_) => Err(anyhow::anyhow!("the hub did not answer in time")),
             };
             if !matches!(result, Ok(false)) {
-                world.metrics.observe("publish", if result.is_ok() { "ok" } else { "error" }, started);
+                metrics.observe("publish", if result.is_ok() { "ok" } else { "error" }, started);
             }
             (object, result)
         });

@@ -7,25 +7,13 @@ use std::time::Duration;
 
 use federated_store::Leadership;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 /// The time without a leader after which this replica is cut off. An election takes less than half a second; several
 /// failed ones in a row fit.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
-/// Judges until told to stop or the store is closed.
-pub(crate) async fn run(
-    leadership: watch::Receiver<Leadership>,
-    cut_off: watch::Sender<bool>,
-    stop: CancellationToken,
-) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = judge(leadership, &cut_off) => {}
-    }
-}
-
-async fn judge(mut leadership: watch::Receiver<Leadership>, cut_off: &watch::Sender<bool>) {
+/// Judges until the store is closed.
+pub(crate) async fn run(mut leadership: watch::Receiver<Leadership>, cut_off: watch::Sender<bool>) {
     loop {
         if leadership.wait_for(|view| view.leader.is_none()).await.is_err() {
             return;

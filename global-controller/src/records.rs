@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use crds::{DecisionRecord, Fence, RecordedEvent};
-use federated_store::Op;
+use federated_store::{Op, When};
 use mutual_tls::{Peer, Role};
 use rollout_core::replay::RecordedInputs;
 use rollout_core::{Campaign, Command, Decision, Event, Header, Millis, RolloutState, Run};
@@ -246,6 +246,14 @@ pub(crate) fn events_of(decision: &Decision) -> Vec<RecordedEvent> {
 /// A put of a value as JSON.
 pub(crate) fn put<T: Serialize>(key: String, value: &T) -> Result<Op, serde_json::Error> {
     Ok(Op::Put { key, value: Bytes::from(serde_json::to_vec(value)?) })
+}
+
+/// The condition that a key is still as it was seen: at this revision, or absent.
+pub(crate) fn unchanged(key: String, revision: Option<u64>) -> When {
+    match revision {
+        Some(revision) => When::At { key, revision },
+        None => When::Absent { key },
+    }
 }
 
 /// A value from JSON. One that can't be read is reported and left out: the rest of the store still counts.

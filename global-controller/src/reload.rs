@@ -4,17 +4,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, Error, Settings};
-use crate::world::World;
+use crate::measure::Sources;
+use crate::pictures::Pictures;
 
 /// The time between two looks at the file. A kubelet takes up to a minute to bring a changed `ConfigMap` into a pod,
 /// and notices by inotify get lost when it swaps the folder's link.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Looks at the file until told to stop. A file that doesn't fit changes nothing and is reported once.
-pub(crate) async fn run(world: Arc<World>, path: PathBuf, started_with: Config, stop: CancellationToken) {
+pub(crate) async fn run(
+    pictures: Arc<Pictures>,
+    sources: Arc<Sources>,
+    failures: Counter,
+    path: PathBuf,
+    started_with: Config,
+    stop: CancellationToken,
+) {
     let mut current = started_with;
     let mut reported: Option<String> = None;
     loop {
@@ -31,7 +40,7 @@ pub(crate) async fn run(world: Arc<World>, path: PathBuf, started_with: Config, 
         match read {
             Ok(read) if read == current => reported = None,
             Ok(read) => {
-                take(&world, &current, &read);
+                take(&pictures, &sources, &current, &read);
                 current = read;
                 reported = None;
             }
@@ -39,7 +48,7 @@ pub(crate) async fn run(world: Arc<World>, path: PathBuf, started_with: Config, 
                 let text = crate::logging::with_causes(&error);
                 if reported.as_ref() != Some(&text) {
                     tracing::error!(error = text, "the changed configuration does not fit; the old one stays");
-                    world.metrics.config_reload_failures.inc();
+                    failures.inc();
                     reported = Some(text);
                 }
             }
@@ -47,14 +56,14 @@ pub(crate) async fn run(world: Arc<World>, path: PathBuf, started_with: Config, 
     }
 }
 
-fn take(world: &World, before: &Config, now: &Config) {
-    let Settings { gates, sources, alerts } = &now.settings;
+fn take(pictures: &Pictures, sources: &Sources, before: &Config, now: &Config) {
+    let Settings { gates, sources: servers, alerts } = &now.settings;
     if before.settings != now.settings {
-        let names: Vec<_> = sources.iter().map(|source| source.name.as_str()).collect();
+        let names: Vec<_> = servers.iter().map(|source| source.name.as_str()).collect();
         let (mode, minimum) = (gates.when_unconfigured, gates.success_rate.minimum);
         let alertmanagers = alerts.alertmanagers.len();
         tracing::info!(?mode, %minimum, sources = names.join(","), alertmanagers, "configuration reloaded");
-        world.set_settings(now.settings.clone());
+        set_settings(pictures, sources, now.settings.clone());
     }
     let mut restart = Config { settings: before.settings.clone(), ..now.clone() };
     if now.store.stateful_set.is_some() {
@@ -65,6 +74,13 @@ fn take(world: &World, before: &Config, now: &Config) {
             "the configuration changed in fields that need a restart: only gates, prometheus and alerts take effect"
         );
     }
+}
+
+/// Lets these settings count from now on.
+pub(crate) fn set_settings(pictures: &Pictures, sources: &Sources, settings: Settings) {
+    sources.replace(&settings.sources);
+    sources.allow(&settings.gates.allowed_origins);
+    pictures.set_settings(settings);
 }
 
 #[cfg(test)]

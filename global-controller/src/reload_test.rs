@@ -1,12 +1,10 @@
 //! The parts of a changed configuration that take effect at once.
 
-#![allow(clippy::unwrap_used)]
-
 use tokio::time::Instant;
 
 use super::*;
 use crate::measure::{Answer, Failure};
-use crate::test_world::open;
+use crate::test_replica::Replica;
 
 fn config(data_dir: &str, more: &str) -> Config {
     let fixed = "
@@ -18,23 +16,22 @@ store: {cluster: test, replicas: [{id: c, number: 1, url: 'https://127.0.0.1:1'}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_46_sources_and_origins_come_and_go_with_the_file_also_beside_a_change_that_needs_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
+    let replica = Replica::unread().await;
     let servers = "
 prometheus: {sources: [{name: central, address: 'http://127.0.0.1:1'}]}
 gates: {allowedPrometheusOrigins: ['http://127.0.0.1:2']}";
     let (without, with) = (config("/data", ""), config("/elsewhere", servers));
-    let mut changes = world.pictures.bus.subscribe();
+    let mut changes = replica.pictures.bus.subscribe();
     changes.take_dirty();
     for (before, now, refused) in [(&without, &with, false), (&with, &without, true)] {
-        take(&world, before, now);
-        assert_eq!(*world.pictures.settings(), now.settings);
+        take(&replica.pictures, &replica.sources, before, now);
+        assert_eq!(*replica.pictures.settings(), now.settings);
         assert!(changes.take_dirty().everything, "a rollout may wait for the source");
         for source in ["central", "http://127.0.0.1:2"] {
-            let answer = world.sources.ask(source, "up", 0, Instant::now()).await;
+            let answer = replica.sources.ask(source, "up", 0, Instant::now()).await;
             let is_refusal = matches!(answer, Answer::Failed(Failure::UnknownSource(_) | Failure::Misconfigured(_)));
             assert_eq!(is_refusal, refused, "{source}: {answer:?}");
         }
     }
-    world.store.clone().close().await;
+    replica.close().await;
 }

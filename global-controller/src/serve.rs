@@ -15,6 +15,7 @@ use tokio_util::context::TokioContext;
 use tokio_util::sync::CancellationToken;
 
 use crate::board::Board;
+use crate::budgets::Budgets;
 use crate::certificates::{self, Own};
 use crate::config::Config;
 use crate::driver::EpochKeeper;
@@ -75,7 +76,6 @@ pub enum Error {
 /// Runs the controller until `told_to_stop` fires, then hands leadership over and ends. `config_path` is read again when it
 /// changes.
 pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: CancellationToken) -> Result<(), Error> {
-    fault::arm();
     mutual_tls::raise_open_files();
     let client = hub_client(&config).await?;
     let own = tokio::select! {
@@ -89,13 +89,15 @@ pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: Cancellat
     // A client of its own, since requests of others would take its connections to their threads.
     let opening = store::open(&config, client_of_replicas()?);
     let (store, raft) = TokioContext::new(opening, reserved.handle.clone()).await?;
+    fault::arm(&store);
     let (events, notices) = notices::queue();
     let secrets = Secrets::of(client.clone(), &config.hub.namespace);
     let names = (config.id.clone(), config.hub.member.clone());
     let world = World::new(names, store.clone(), config.settings.clone(), secrets.clone(), events);
     let world = Arc::new(world);
-    world.metrics.watch_certificate(&own.identity);
-    let board = Board::new(Arc::clone(&world.pictures), store.leadership(), config.store.cluster.clone());
+    let World { pictures, metrics, sources, .. } = world.as_ref();
+    metrics.watch_certificate(&own.identity);
+    let board = Board::new(Arc::clone(pictures), store.leadership(), config.store.cluster.clone());
 
     let pods = StatefulSet::of(&config, &store, &client);
 
@@ -105,28 +107,29 @@ pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: Cancellat
     // The store's routes must outlive the tasks: leadership is handed over through them.
     let serving = CancellationToken::new();
     let login = Login::new(hub_config(&config).await?, config.login_required());
-    let people =
-        http::people::router(Arc::clone(&world), Arc::clone(&board), secrets.clone(), login, config.is_for_this_host());
+    let people = http::people::router(&world, Arc::clone(&board), secrets.clone(), login, config.is_for_this_host());
     let readers = if config.operations_login { Some(Readers::new(hub_config(&config).await?)) } else { None };
     let operations = http::operations::router(Arc::clone(&world), secrets.clone(), readers);
     let (known, strangers) = routes(&world, &own, replicas.clone(), raft, &client);
     let agents = Routes { known, strangers, of_replicas: Some(reserved.handle.clone()) };
     let routers = Routers { agents, people, operations, reserved: reserved.handle.clone() };
-    listeners.serve(&mut servers, &own.identity, routers, &world.metrics.refusals, &serving);
+    listeners.serve(&mut servers, &own.identity, routers, &metrics.refusals, &serving);
     let epoch = EpochKeeper { client: client.clone(), namespace: config.hub.namespace.clone() };
     let identity = Arc::clone(&own.identity);
     let agents = Arc::new(move |member: &str| mutual_tls::client_of_member(&identity, member));
     let tools = Tools { hub: client.clone(), epoch, agents, secrets };
     tasks.spawn(own.source.run(own.identity, stop.clone()));
     tasks.spawn(until_stopped(definitions::apply(client.clone()), stop.clone()));
-    tasks.spawn(mirror::follow(Arc::clone(&world), stop.clone()));
-    tasks.spawn(hub::follow(Arc::clone(&world), client.clone(), stop.clone()));
-    tasks.spawn(quorum::run(store.leadership(), world.cut_off.clone(), stop.clone()));
+    tasks.spawn(until_stopped(mirror::follow(Arc::clone(pictures), store.clone()), stop.clone()));
+    let watching = hub::follow(Arc::clone(pictures), client.clone(), metrics.hub_watch_failures.clone());
+    tasks.spawn(until_stopped(watching, stop.clone()));
+    tasks.spawn(until_stopped(quorum::run(store.leadership(), world.cut_off.clone()), stop.clone()));
     tasks.spawn(skew::run(Arc::clone(&world), replicas.clone(), stop.clone()));
     tasks.spawn(presence::forward(Arc::clone(&world), replicas, stop.clone()));
     tasks.spawn(publish::events(world.id.clone(), client, notices, stop.clone()));
     tasks.spawn(Arc::clone(&board).run(stop.clone()));
-    tasks.spawn(reload::run(Arc::clone(&world), config_path, config, stop.clone()));
+    let failures = metrics.config_reload_failures.clone();
+    tasks.spawn(reload::run(Arc::clone(pictures), Arc::clone(sources), failures, config_path, config, stop.clone()));
     tasks.spawn(leader::run(Arc::clone(&world), tools, stop.clone()));
 
     let failure = tokio::select! {
@@ -193,7 +196,7 @@ fn ended_early(ended: ServerResult) -> Box<dyn std::error::Error + Send + Sync> 
 pub(crate) async fn hub_client(config: &Config) -> Result<Client, Error> {
     let builder =
         ClientBuilder::try_from(hub_config(config).await?).map_err(|error| Error::Kubeconfig(error.into()))?;
-    Ok(builder.with_layer(&telemetry::Carry).build())
+    Ok(builder.with_layer(&telemetry::carry()).build())
 }
 
 /// The hub's address, this replica's credentials, and deadlines.
@@ -300,18 +303,19 @@ fn routes(
     raft: Router,
     hub: &Client,
 ) -> (Router, Option<Router>) {
-    let mut agents = http::agents::router(Arc::clone(world), replicas);
+    let World { pictures, store, metrics, .. } = world.as_ref();
+    let mut agents = http::agents::router(Arc::clone(world), Arc::new(Budgets::default()), replicas);
     let mut strangers = None;
     if let Some(registrar) = own.source.registrar() {
         agents = agents.merge(http::enrolment::members(Arc::clone(registrar)));
-        strangers = Some(http::enrolment::strangers(Arc::clone(world), Arc::clone(registrar), hub.clone()));
+        strangers =
+            Some(http::enrolment::strangers(Arc::clone(pictures), store.clone(), Arc::clone(registrar), hub.clone()));
     }
-    (http::agents::checked(Arc::clone(world), agents.merge(raft)), strangers)
+    (http::agents::checked(Arc::clone(pictures), Arc::clone(metrics), agents.merge(raft)), strangers)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::panic, clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test]

@@ -4,11 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use federated_store::Store;
 use futures::future::join_all;
 use rollout_core::Millis;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::metrics::Metrics;
 use crate::world::World;
 use crate::{clock, fault};
 
@@ -32,7 +35,7 @@ pub(crate) struct Time {
 pub(crate) async fn run(world: Arc<World>, client: reqwest::Client, stop: CancellationToken) {
     loop {
         clock::set_skew(fault::clock_skew(&world.id));
-        compare(&world, &client).await;
+        compare(&world.store, &world.metrics, &world.clock_off, &client).await;
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(EVERY) => {}
@@ -40,16 +43,16 @@ pub(crate) async fn run(world: Arc<World>, client: reqwest::Client, stop: Cancel
     }
 }
 
-async fn compare(world: &World, client: &reqwest::Client) {
-    let Some(store) = world.store.embedded() else { return };
+async fn compare(store: &Store, metrics: &Metrics, clock_off: &watch::Sender<bool>, client: &reqwest::Client) {
+    let Some(store) = store.embedded() else { return };
     let others = store.others();
     let answers = join_all(others.iter().map(|url| offset(client, url))).await;
     let offsets: Vec<Millis> = answers.into_iter().flatten().collect();
     // Of too few answers nothing is concluded.
     let Some(off) = median(&offsets, others.len()) else { return };
-    world.metrics.clock_offset_millis.set(off);
+    metrics.clock_offset_millis.set(off);
     let is_off = off.abs() > MOST_MILLIS;
-    let changed = world.clock_off.send_if_modified(|known| std::mem::replace(known, is_off) != is_off);
+    let changed = clock_off.send_if_modified(|known| std::mem::replace(known, is_off) != is_off);
     if !changed {
         return;
     }

@@ -1,13 +1,12 @@
 //! Reading the clock of another replica, and taking up what was read.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 
 use super::*;
-use crate::test_world::{open, serve};
+use crate::test_replica::Replica;
+use crate::test_world::serve;
 
 #[tokio::test]
 async fn semantics_39_a_replica_that_hangs_refuses_or_says_something_else_tells_no_time() {
@@ -22,10 +21,9 @@ async fn semantics_39_a_replica_that_hangs_refuses_or_says_something_else_tells_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_39_a_replica_whose_clock_was_off_is_right_once_it_is_the_only_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
-    world.clock_off.send_replace(true);
-    compare(&world, &reqwest::Client::new()).await;
-    assert!(!*world.clock_off.borrow(), "or nobody would ever lead");
-    world.store.clone().close().await;
+    let replica = Replica::unread().await;
+    replica.clock_off.send_replace(true);
+    compare(&replica.store, &replica.metrics, &replica.clock_off, &reqwest::Client::new()).await;
+    assert!(!*replica.clock_off.borrow(), "or nobody would ever lead");
+    replica.close().await;
 }

@@ -91,8 +91,6 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
 /// Stores of tests.
 #[cfg(test)]
 pub(crate) mod fixtures {
-    #![allow(clippy::unwrap_used)]
-
     use std::path::Path;
 
     use federated_store::{Config, JournalLimits, ReplicaConfig, Store};

@@ -1,7 +1,5 @@
 //! A fake hub for tests: it notes what it is asked, and answers as the test says.
 
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 

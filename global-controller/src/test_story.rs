@@ -1,7 +1,5 @@
 //! A test's small rollout, decided and recorded as the driver does it.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 use std::sync::Arc;
 
 use crds::{Fence, GateMode, Outcome, RolloutAssignmentStatus, WorkloadObservation};

@@ -1,7 +1,5 @@
 //! The removal of the controller from a hub on which others write meanwhile.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Mutex;
 
 use axum::http::StatusCode;

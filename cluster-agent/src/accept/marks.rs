@@ -32,7 +32,7 @@ pub struct Marks {
     /// The highest fence of all marks that were dropped or lost: for an object without mark nothing lower is taken.
     #[serde(default)]
     pub floor: Fence,
-    /// The marks by object, as "kind/namespace/name", or by rollout of whole objects, as "Manifests/name".
+    /// The marks by object, as "Deployment shop/checkout", or by rollout of whole objects, as "objects of checkout".
     #[serde(default)]
     pub marks: BTreeMap<String, Mark>,
 }
@@ -114,7 +114,6 @@ impl Marks {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::assignment::fixtures::assignment;
 
@@ -124,6 +123,12 @@ mod tests {
 
     fn spec(generation: i64) -> RolloutAssignmentSpec {
         assignment(generation).spec
+    }
+
+    fn of_workload(name: &str, generation: i64) -> RolloutAssignmentSpec {
+        let mut spec = spec(generation);
+        name.clone_into(&mut spec.workload.as_mut().unwrap().name);
+        spec
     }
 
     fn withdraw(generation: i64) -> RolloutAssignmentSpec {
@@ -179,11 +184,7 @@ mod tests {
 
     #[test]
     fn dropped_tombstones_leave_a_floor_behind() {
-        let named = |generation: i64| {
-            let mut spec = spec(generation);
-            spec.workload.as_mut().unwrap().name = format!("workload-{generation}");
-            spec
-        };
+        let named = |generation: i64| of_workload(&format!("workload-{generation}"), generation);
         let mut marks = Marks::default();
         let last = i64::try_from(MAX_MARKS).unwrap();
         let in_use = BTreeSet::from([Target::from(&named(1))]);
@@ -201,20 +202,15 @@ mod tests {
 
     #[test]
     fn semantics_16_lost_marks_come_back_with_a_floor() {
-        let named = |name: &str, generation: i64| {
-            let mut spec = spec(generation);
-            spec.workload.as_mut().unwrap().name = name.to_owned();
-            spec
-        };
         let mut marks = Marks::default();
-        marks.raise(&named("old", 3), &BTreeSet::new()).unwrap();
-        marks.raise(&named("new", 9), &BTreeSet::new()).unwrap();
+        marks.raise(&of_workload("old", 3), &BTreeSet::new()).unwrap();
+        marks.raise(&of_workload("new", 9), &BTreeSet::new()).unwrap();
         marks.sync(fence(9));
         assert_eq!((marks.synced, marks.floor), (true, fence(9)));
-        assert_eq!(marks.judge(&named("withdrawn", 7), None), Verdict::Stale { seen: fence(9) });
-        assert_eq!(marks.judge(&named("old", 3), Some(fence(3))), Verdict::Known);
-        assert_eq!(marks.judge(&named("old", 3), None), Verdict::Known);
-        assert_eq!(marks.judge(&named("later", 10), None), Verdict::Newer);
+        assert_eq!(marks.judge(&of_workload("withdrawn", 7), None), Verdict::Stale { seen: fence(9) });
+        assert_eq!(marks.judge(&of_workload("old", 3), Some(fence(3))), Verdict::Known);
+        assert_eq!(marks.judge(&of_workload("old", 3), None), Verdict::Known);
+        assert_eq!(marks.judge(&of_workload("later", 10), None), Verdict::Newer);
         marks.sync(Fence::default());
         assert_eq!(marks.floor, fence(9));
     }
@@ -224,8 +220,7 @@ mod tests {
         let mut marks = Marks::default();
         let mut in_use = BTreeSet::new();
         for generation in 1..=i64::try_from(MAX_MARKS).unwrap() {
-            let mut spec = spec(generation);
-            spec.workload.as_mut().unwrap().name = format!("workload-{generation}");
+            let spec = of_workload(&format!("workload-{generation}"), generation);
             in_use.insert(Target::from(&spec));
             marks.raise(&spec, &in_use).unwrap();
         }

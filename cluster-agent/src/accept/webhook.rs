@@ -86,7 +86,7 @@ async fn reconcile(State(webhook): State<Arc<Webhook>>, request: Request) -> Ans
 impl Webhook {
     fn answer(&self, accepted: Acceptance) -> Answer {
         match accepted {
-            Acceptance::Written | Acceptance::Unchanged => (StatusCode::OK, "taken".to_owned()),
+            Acceptance::Durable => (StatusCode::OK, "taken".to_owned()),
             Acceptance::Gone(report) if self.held.now() => {
                 self.outbox.put(*report);
                 (StatusCode::OK, "there was nothing to withdraw".to_owned())

@@ -99,7 +99,6 @@ fn forbidden(cluster: Cluster, user: AuthInfo) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn kubeconfig(cluster: &str, user: &str) -> String {

@@ -1,7 +1,6 @@
 //! The certificate of a host. It comes from a folder, or the controller signs one for the host's own `ServiceAccount`, as
 //! often as one is wanted: its key is never written down.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -46,20 +45,12 @@ enum Error {
     Identity(#[from] identity::Error),
 }
 
-/// The certificate as far as it is known at the start: that of a folder must be there.
-pub(super) fn begin(settings: &HostSettings) -> Result<Arc<Identity>, identity::Error> {
-    match &settings.tls_dir {
-        Some(dir) => Ok(Identity::new(load(dir, &settings.care.identity)?)),
-        None => Ok(Identity::unknown()),
-    }
-}
-
 /// Keeps the certificate fresh, for ever. What is wrong is said once.
 pub(super) async fn keep(settings: HostSettings, hub: Client, identity: Arc<Identity>) -> &'static str {
     let mut said = None;
     loop {
         let renewed = match &settings.tls_dir {
-            Some(dir) => load(dir, &settings.care.identity).map(Some).map_err(Error::from),
+            Some(dir) => identity::load(dir, Role::Host, &settings.care.identity).map(Some).map_err(Error::from),
             None if identity.credentials().is_some_and(|own| own.renew_at() > SystemTime::now()) => Ok(None),
             None => ask(&settings, &hub).await.map(Some),
         };
@@ -81,12 +72,6 @@ pub(super) async fn keep(settings: HostSettings, hub: Client, identity: Arc<Iden
         let is_there = identity.credentials().is_some();
         tokio::time::sleep(if is_there { LOOK_EVERY } else { RETRY }).await;
     }
-}
-
-fn load(dir: &Path, name: &str) -> Result<Credentials, identity::Error> {
-    let credentials = Credentials::from_dir(dir)?;
-    identity::check_subject(&credentials, Role::Host, name)?;
-    Ok(credentials)
 }
 
 async fn ask(settings: &HostSettings, hub: &Client) -> Result<Credentials, Error> {

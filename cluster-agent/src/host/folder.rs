@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kube::Client;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::Access;
 use super::access::MAX_BYTES;
 use crate::inventory::{Keeper, ListedCluster, Listing, Way, member_name};
+use crate::lock::lock;
 use crate::logging::with_causes;
 
 /// The time between two looks into the folder.
@@ -54,7 +55,7 @@ impl Folder {
 
     /// The access to a member of this folder.
     pub(super) fn access(&self, member: &str) -> Option<Access> {
-        self.lock().get(member).map(|known| known.access.clone())
+        lock(&self.members).get(member).map(|known| known.access.clone())
     }
 
     /// Follows the folder for ever, and keeps its members on the hub.
@@ -75,8 +76,8 @@ impl Folder {
                 }
                 said = complaints;
             }
-            if *self.lock() != contexts {
-                self.lock().clone_from(&contexts);
+            if *lock(&self.members) != contexts {
+                lock(&self.members).clone_from(&contexts);
                 next_keep = Instant::now();
                 news.notify_one();
             }
@@ -88,11 +89,6 @@ impl Folder {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Contexts> {
-        // The map is replaced whole.
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -159,7 +155,6 @@ fn contexts(files: &BTreeMap<String, Kubeconfig>) -> (Contexts, Vec<String>) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn config(context: &str) -> String {

@@ -4,7 +4,7 @@
 //! when a host comes or goes, only its own members move. This only says who should: the Lease in the member says who does.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crds::HOSTS_NAMESPACE;
@@ -17,6 +17,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 
 use crate::cluster::{Error, call};
+use crate::lock::lock;
 use crate::logging::with_causes;
 
 /// Label of the hosts' Leases.
@@ -78,7 +79,7 @@ impl Peers {
 
     /// True if this host is to look after a member. Before the others are known none is.
     pub(super) fn is_ours(&self, member: &str) -> bool {
-        host_of(member, &self.lock()) == Some(&self.identity)
+        host_of(member, &lock(&self.alive)) == Some(&self.identity)
     }
 
     /// Renews the own Lease and follows the others, for ever. As long as the hub doesn't answer, all stays as it was.
@@ -87,7 +88,7 @@ impl Peers {
         loop {
             match self.look(&mut roll).await {
                 Ok(alive) => {
-                    let mut known = self.lock();
+                    let mut known = lock(&self.alive);
                     if *known != alive {
                         tracing::info!(hosts = ?alive, "these hosts are alive");
                         *known = alive;
@@ -137,16 +138,10 @@ impl Peers {
             _ => Ok(()),
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        // A set is replaced whole.
-        self.alive.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn hosts(count: usize) -> BTreeSet<String> {

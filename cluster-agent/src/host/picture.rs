@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crds::{ConnectionType, HOSTS_NAMESPACE, KUBECONFIG_LABEL, KubeconfigSecret, MemberCluster, MemberClusterSpec};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::DynamicObject;
 use kube::core::ApiResource;
@@ -44,16 +44,11 @@ impl Picture {
         let (members_writer, secrets_writer) = (Writer::new(resource), Writer::new(()));
         let (known_members, known_secrets) = (members_writer.as_reader(), secrets_writer.as_reader());
         let listed = Arc::new(AtomicUsize::new(0));
-        let (done, heard) = (Arc::clone(&listed), Arc::clone(news));
-        tasks.spawn(async move {
-            follow(members, watcher::Config::default(), members_writer, (done, heard)).await;
-            "the watch of members"
-        });
-        let (done, heard) = (Arc::clone(&listed), Arc::clone(news));
-        tasks.spawn(async move {
-            follow(secrets, labelled, secrets_writer, (done, heard)).await;
-            "the watch of kubeconfigs"
-        });
+        let told = || (Arc::clone(&listed), Arc::clone(news));
+        tasks.spawn(
+            follow(members, watcher::Config::default(), members_writer, told()).map(|()| "the watch of members"),
+        );
+        tasks.spawn(follow(secrets, labelled, secrets_writer, told()).map(|()| "the watch of kubeconfigs"));
         Self { members: known_members, secrets: known_secrets, listed }
     }
 

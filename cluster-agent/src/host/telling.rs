@@ -1,16 +1,17 @@
 //! The condition `Connected` of a `MemberCluster`: whether the member lets its host in, and if not, in whose words.
 
-use crds::{CONNECTED, MemberCluster, time_from_millis};
+use crds::{CONNECTED, MemberCluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
-use kube::{Api, Client, Resource as _};
+use kube::{Api, Client};
 use serde_json::json;
 
 use super::peers::MANAGER;
 use crate::cluster::call;
+use crate::inventory::keeper::bare;
 use crate::logging::with_causes;
+use crate::reconcile::now;
 
 /// Longest message of a condition in characters: enough for the API server's words.
 const MAX_MESSAGE_CHARS: usize = 1_024;
@@ -43,12 +44,8 @@ impl Telling {
         let condition = json!({
             "type": CONNECTED, "status": status, "reason": reason, "message": next.1, "lastTransitionTime": self.since,
         });
-        let body = json!({
-            "apiVersion": MemberCluster::api_version(&()),
-            "kind": MemberCluster::kind(&()),
-            "metadata": {"name": self.member},
-            "status": {"conditions": [condition]},
-        });
+        let mut body = bare(&self.member);
+        body["status"] = json!({"conditions": [condition]});
         let (parameters, body) = (PatchParams::apply(MANAGER).force(), Patch::Apply(body));
         let told = self.members.patch_status(&self.member, &parameters, &body);
         match call("say whether the member is reached", told).await {
@@ -58,8 +55,4 @@ impl Telling {
             }
         }
     }
-}
-
-fn now() -> Time {
-    time_from_millis(Timestamp::now().as_millisecond())
 }

@@ -1,13 +1,14 @@
 //! Reports on their way to the hub: the latest of each rollout, kept until the hub has it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use crds::{Report, Reports};
 use tokio::sync::Notify;
 use tracing::Instrument as _;
 
 use super::Hub;
+use crate::lock::lock;
 use crate::logging::with_causes;
 use crate::metrics::Metrics;
 use crate::retry::{Backoff, chance};
@@ -67,7 +68,7 @@ impl Outbox {
 
     /// Adds a report.
     pub fn put(&self, report: Report) {
-        if self.lock().put(report) {
+        if lock(&self.pending).put(report) {
             self.added.notify_one();
         } else {
             self.metrics.report("dropped", 1);
@@ -80,7 +81,7 @@ impl Outbox {
         let mut backoff = Backoff::hub();
         let mut limit = MAX_BATCH;
         loop {
-            let batch = self.lock().batch(limit);
+            let batch = lock(&self.pending).batch(limit);
             if batch.is_empty() {
                 limit = MAX_BATCH;
                 self.added.notified().await;
@@ -120,12 +121,7 @@ impl Outbox {
 
     fn settle(&self, reports: &[Report], result: &'static str) {
         self.metrics.report(result, reports.len());
-        self.lock().settle(reports);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Pending> {
-        // A panic can't leave the map half changed.
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending).settle(reports);
     }
 }
 

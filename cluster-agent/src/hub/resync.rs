@@ -1,9 +1,11 @@
 //! Asking for the hub's complete list: it heals local assignments that somebody edited or deleted.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
+
+use crate::lock::lock;
 
 /// The time from one list that was asked for to the next. What a list does not heal (a CRD that prunes), the next one
 /// does not heal either, and each is a new connection and a read from the hub's quorum.
@@ -43,31 +45,26 @@ pub struct Resync {
 impl Resync {
     /// Asks for the list: it comes at once, or a minute after the last one that was asked for.
     pub fn ask(&self) {
-        self.lock().wanted = true;
+        lock(&self.schedule).wanted = true;
         self.asked.notify_one();
     }
 
     /// Notes that a list begins: it answers all that was asked until now.
     pub fn begin(&self) {
-        self.lock().begin();
+        lock(&self.schedule).begin();
     }
 
     /// Waits until a list is wanted and due. Nothing is lost when this future is dropped.
     pub async fn due(&self) {
         loop {
             let now = Instant::now();
-            let due = self.lock().due(now);
+            let due = lock(&self.schedule).due(now);
             match due {
                 None => self.asked.notified().await,
                 Some(due) if due > now => tokio::time::sleep_until(due.into()).await,
-                Some(_) => return self.lock().take(now),
+                Some(_) => return lock(&self.schedule).take(now),
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Schedule> {
-        // A panic can't leave two fields out of step that matter to each other.
-        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

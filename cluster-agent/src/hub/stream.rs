@@ -78,7 +78,7 @@ pub struct Stream {
 impl Stream {
     /// Keeps a stream open for ever, each time to the next replica, the first by chance.
     pub async fn run(self) {
-        let mut index = retry::choose(self.hub.len());
+        let mut index = retry::choose(self.hub.urls().len());
         let mut backoff = Backoff::hub();
         loop {
             let Err(error) = self.follow(index, &mut backoff).await;
@@ -143,7 +143,7 @@ impl Stream {
     /// stream, and the next one begins with the complete list.
     async fn assign(&self, assignment: &RolloutAssignment, source: Source) -> Result<IntakeResult, Error> {
         let (error, taken) = match self.acceptor.accept(assignment, source).await {
-            Ok(Acceptance::Written | Acceptance::Unchanged) => return Ok(IntakeResult::Settled),
+            Ok(Acceptance::Durable) => return Ok(IntakeResult::Settled),
             Ok(Acceptance::Gone(report)) => {
                 self.outbox.put(*report);
                 return Ok(IntakeResult::Settled);
@@ -190,7 +190,6 @@ fn current_report(assignment: &RolloutAssignment) -> Option<Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::RolloutAssignmentStatus;
 
     use super::*;

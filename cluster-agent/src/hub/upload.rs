@@ -28,21 +28,16 @@ pub(super) async fn all(member: &str, hub: &Hub, acceptor: &Acceptor) {
 /// The posts of an upload; the last one says that it is the last. Pure.
 fn parts(member: &str, seen: Fence, assignments: Vec<RolloutAssignment>) -> Vec<Upload> {
     let assignments: Vec<RolloutAssignment> = assignments.into_iter().map(bare).collect();
-    let mut parts: Vec<Upload> = assignments
-        .chunks(MAX_ASSIGNMENTS)
-        .map(|assignments| Upload {
-            member: member.to_owned(),
-            seen,
-            assignments: assignments.to_vec(),
-            complete: false,
-        })
-        .collect();
-    if parts.is_empty() {
-        parts.push(Upload { member: member.to_owned(), seen, assignments: Vec::new(), complete: false });
-    }
-    if let Some(last) = parts.last_mut() {
-        last.complete = true;
-    }
+    let part = |some: &[RolloutAssignment], complete| Upload {
+        member: member.to_owned(),
+        seen,
+        assignments: some.to_vec(),
+        complete,
+    };
+    let mut chunks = assignments.chunks(MAX_ASSIGNMENTS);
+    let last = chunks.next_back().unwrap_or_default();
+    let mut parts: Vec<Upload> = chunks.map(|some| part(some, false)).collect();
+    parts.push(part(last, true));
     parts
 }
 

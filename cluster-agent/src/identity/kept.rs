@@ -139,7 +139,6 @@ fn bytes(text: String) -> ByteString {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use std::time::Duration;
 
     use mutual_tls::{Authority, Peer, Request, Role};

@@ -1,7 +1,5 @@
 //! Each inventory on an object as its project's documentation shows it.
 
-#![allow(clippy::unwrap_used)]
-
 use serde_json::json;
 
 use super::*;

@@ -9,10 +9,9 @@ use std::collections::BTreeMap;
 
 use crds::{
     Connection, ConnectionType, HOSTS_NAMESPACE, KUBECONFIG_KEY, KUBECONFIG_LABEL, KubeconfigSecret, KubeconfigSource,
-    MemberCluster, MemberClusterSpec, MemberClusterStatus, time_from_millis,
+    MemberCluster, MemberClusterSpec, MemberClusterStatus,
 };
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::jiff::Timestamp;
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::ApiResource;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
@@ -21,6 +20,7 @@ use serde_json::{Value, json};
 use super::{ListedCluster, Listing, Way};
 use crate::cluster::{Error, call};
 use crate::logging::with_causes;
+use crate::reconcile::now;
 
 /// Label of members with the inventory that they are from.
 pub const INVENTORY_LABEL: &str = "rollout.example.com/inventory";
@@ -219,11 +219,10 @@ impl Keeper {
     }
 
     async fn say(&self, name: &str, is_listed: bool, reason: &str, message: &str) -> Result<(), Error> {
-        let now = time_from_millis(Timestamp::now().as_millisecond());
         let mut body = bare(name);
         body["status"] = json!({"conditions": [{
             "type": LISTED, "status": if is_listed { "True" } else { "False" }, "reason": reason, "message": message,
-            "lastTransitionTime": now,
+            "lastTransitionTime": now(),
         }]});
         let parameters = PatchParams::apply(MANAGER).force();
         call("say what the inventory has", self.members.patch_status(name, &parameters, &Patch::Apply(body)))
@@ -254,7 +253,8 @@ impl Keeper {
     }
 }
 
-fn bare(name: &str) -> Value {
+/// The body that names a `MemberCluster` and sets nothing.
+pub(crate) fn bare(name: &str) -> Value {
     json!({
         "apiVersion": MemberCluster::api_version(&()),
         "kind": MemberCluster::kind(&()),
@@ -264,7 +264,6 @@ fn bare(name: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn cluster(name: &str, region: &str) -> ListedCluster {
@@ -311,6 +310,13 @@ mod tests {
         let hub = [("east".to_owned(), kept(&east, true))].into();
         let unusable = Listing { unusable: [place("east")].into(), ..Listing::default() };
         assert_eq!(steps(&hub, &unusable), []);
+    }
+
+    #[test]
+    fn a_step_is_logged_without_the_credentials_of_its_member() {
+        let east = ListedCluster { way: Way::Kubeconfig(json!({"token": "sesame"})), ..cluster("east", "eu") };
+        let logged = format!("{:?}", Step::Create(&place("east"), &east));
+        assert!(logged.contains("east") && !logged.contains("sesame"), "{logged}");
     }
 
     #[test]

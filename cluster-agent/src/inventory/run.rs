@@ -8,17 +8,17 @@ use futures::StreamExt as _;
 use futures::stream::select_all;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DynamicObject, ListParams, PartialObjectMeta};
-use kube::core::{ApiResource, DynamicResourceScope};
+use kube::core::ApiResource;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, watcher};
-use kube::{Api, Client, Resource, ResourceExt as _};
+use kube::{Api, Client, ResourceExt as _};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{Credentials, Inventory, InventorySettings, Keeper, Listing, SecretData, all};
 use crate::agent::{self, listen};
 use crate::caretaker::PartFailure;
-use crate::cluster::{self, Error, call};
+use crate::cluster::{self, Error, api, call};
 use crate::logging::with_causes;
 use crate::metrics::Metrics;
 use crate::operations::{self, Probes, Vitals};
@@ -41,12 +41,8 @@ pub async fn run(settings: InventorySettings, stop: CancellationToken) -> Result
     parts.spawn(operations::serve(operations, Arc::new(InventoryProbes(Arc::clone(&vitals))), metrics, stop.clone()));
     for inventory in all().into_iter().filter(|one| settings.from.iter().any(|name| name == one.name())) {
         tracing::info!(inventory = inventory.name(), "follows an inventory");
-        let places = match settings.namespaces.as_slice() {
-            namespaces if inventory.is_namespaced() && !namespaces.is_empty() => {
-                namespaces.iter().cloned().map(Some).collect()
-            }
-            _ => vec![None],
-        };
+        let is_confined = inventory.is_namespaced() && !settings.namespaces.is_empty();
+        let places = if is_confined { settings.namespaces.clone() } else { vec![String::new()] };
         let follower = Follower { inventory, hub: hub.clone(), places };
         parts.spawn(follower.run(Arc::clone(&vitals)));
     }
@@ -77,8 +73,8 @@ impl Probes for InventoryProbes {
 struct Follower {
     inventory: Box<dyn Inventory>,
     hub: Client,
-    /// The namespaces that are looked into; none: everywhere.
-    places: Vec<Option<String>>,
+    /// The namespaces that are looked into; an empty name: everywhere.
+    places: Vec<String>,
 }
 
 impl Follower {
@@ -152,7 +148,7 @@ impl Follower {
         let labels = self.inventory.selector();
         let parameters = labels.map_or_else(ListParams::default, |labels| ListParams::default().labels(labels));
         for place in &self.places {
-            let api: Api<DynamicObject> = api(&self.hub, resource, place.as_deref());
+            let api: Api<DynamicObject> = api(&self.hub, resource, place);
             match call("list an inventory", api.list(&parameters)).await {
                 Err(error) if error.is_missing() => return Ok(None),
                 list => objects.extend(list?.items),
@@ -166,7 +162,7 @@ impl Follower {
         let labels = self.inventory.selector();
         let config = labels.map_or_else(watcher::Config::default, |labels| watcher::Config::default().labels(labels));
         let watches = self.places.iter().map(|place| {
-            let api: Api<PartialObjectMeta<DynamicObject>> = api(&self.hub, resource, place.as_deref());
+            let api: Api<PartialObjectMeta<DynamicObject>> = api(&self.hub, resource, place);
             watcher(api, config.clone().timeout(WATCH_SECONDS)).default_backoff().boxed()
         });
         let mut events = select_all(watches);
@@ -178,16 +174,6 @@ impl Follower {
     }
 }
 
-fn api<K>(hub: &Client, resource: &ApiResource, namespace: Option<&str>) -> Api<K>
-where
-    K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
-{
-    match namespace {
-        Some(namespace) => Api::namespaced_with(hub.clone(), namespace, resource),
-        None => Api::all_with(hub.clone(), resource),
-    }
-}
-
 async fn secret(hub: &Client, place: Credentials) -> Result<Option<SecretData>, Error> {
     let what = "read the credentials of a cluster";
     let secrets = |namespace: &str| Api::<Secret>::namespaced(hub.clone(), namespace);
@@ -195,8 +181,8 @@ async fn secret(hub: &Client, place: Credentials) -> Result<Option<SecretData>, 
         Credentials::None => return Ok(None),
         Credentials::Secret(namespace, name) => call(what, secrets(&namespace).get_opt(&name)).await?,
         Credentials::Labelled(namespace, labels) => {
-            let list = secrets(&namespace).list(&ListParams::default().labels(&labels).limit(1)).await;
-            call(what, async { list }).await?.items.into_iter().next()
+            let first = ListParams::default().labels(&labels).limit(1);
+            call(what, secrets(&namespace).list(&first)).await?.items.into_iter().next()
         }
     };
     Ok(found.and_then(|secret| secret.data))

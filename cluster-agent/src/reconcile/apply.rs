@@ -79,14 +79,9 @@ where
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::super::workload::fixtures::{DEPLOYMENT, workload};
+    use super::super::workload::fixtures::{DEPLOYMENT, images, workload};
     use super::*;
     use crate::assignment::fixtures::assignment;
-
-    fn images(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|(name, image)| ((*name).to_owned(), (*image).to_owned())).collect()
-    }
 
     #[test]
     fn semantics_14_the_body_holds_images_and_preconditions_and_nothing_else() {

@@ -249,14 +249,9 @@ impl Causes {
         if end.is_empty() { end } else { format!("; it ends: {end}") }
     }
 
-    /// Warnings about one object.
+    /// Warnings about one object; none where they can't be read.
     async fn warnings(&self, namespace: &str, uid: &str) -> Vec<Event> {
-        self.events(namespace, &format!("{uid},type=Warning")).await
-    }
-
-    /// Events about one object; none where they can't be read.
-    async fn events(&self, namespace: &str, which: &str) -> Vec<Event> {
-        self.list_events(namespace, which).await.unwrap_or_default()
+        self.list_events(namespace, &format!("{uid},type=Warning")).await.unwrap_or_default()
     }
 
     async fn list_events(&self, namespace: &str, which: &str) -> Result<Vec<Event>, Error> {

@@ -1,7 +1,5 @@
 //! Pods as real kubelets and schedulers describe them, and what is said of each.
 
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use axum::http::{Request, Response};

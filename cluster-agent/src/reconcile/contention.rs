@@ -3,12 +3,13 @@
 //! The count is in memory, so a restart begins at zero. An assignment that was reported as `Contended` stays so.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crds::Fence;
 
 use crate::assignment::Assignment;
+use crate::lock::lock;
 
 /// Changes by another field manager within [`WINDOW`] after which the agent gives way.
 pub const MAX_REVERTS: usize = 3;
@@ -33,7 +34,7 @@ impl Repairs {
     /// Notes that what this assignment demanded was set again, because somebody else had changed it.
     pub fn note(&self, assignment: &Assignment, now: Instant) {
         let fence = assignment.spec.fence;
-        let mut repairs = self.lock();
+        let mut repairs = lock(&self.0);
         let repaired =
             repairs.entry(assignment.spec.rollout.name.clone()).or_insert(RecentRepairs { fence, at: Vec::new() });
         if repaired.fence != fence {
@@ -46,7 +47,7 @@ impl Repairs {
 
     /// True if the next change is one too many.
     pub fn are_used_up(&self, assignment: &Assignment, now: Instant) -> bool {
-        let repairs = self.lock();
+        let repairs = lock(&self.0);
         let repaired =
             repairs.get(&assignment.spec.rollout.name).filter(|repaired| repaired.fence == assignment.spec.fence);
         let recent = |at: &&Instant| now.saturating_duration_since(**at) <= WINDOW;
@@ -55,12 +56,7 @@ impl Repairs {
 
     /// Forgets the repairs of a rollout whose assignment is gone.
     pub fn forget(&self, rollout: &str) {
-        self.lock().remove(rollout);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RecentRepairs>> {
-        // A panic can't leave the map half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).remove(rollout);
     }
 }
 

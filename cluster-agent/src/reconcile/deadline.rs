@@ -4,7 +4,7 @@
 //! monotonic clock.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crds::{Deadline, DeadlineState, Fence, Outcome, RolloutAssignmentStatus};
@@ -12,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::assignment::Assignment;
+use crate::lock::lock;
 
 /// The deadline in the next status, when the answer is `outcome`. Pure: the time is an argument.
 pub fn next(assignment: &Assignment, outcome: Outcome, gives_up: bool, now: &Time) -> Option<Deadline> {
@@ -76,7 +77,7 @@ impl Deadlines {
         let name = &assignment.spec.rollout.name;
         let running = status.deadline.as_ref().filter(|_| status.fence == assignment.spec.fence);
         let until = running.filter(|one| one.state == DeadlineState::Running).and_then(|one| one.until.as_ref());
-        let mut armed = self.lock();
+        let mut armed = lock(&self.0);
         let Some(until) = until else {
             armed.remove(name);
             return None;
@@ -100,18 +101,12 @@ impl Deadlines {
 
     /// Forgets the deadline of a rollout whose assignment is gone.
     pub fn forget(&self, rollout: &str) {
-        self.lock().remove(rollout);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, RunningDeadline>> {
-        // A panic can't leave the map half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).remove(rollout);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::{OnDeadline, RolloutAssignment, time_from_millis};
 
     use super::*;
@@ -246,6 +241,6 @@ mod tests {
         assert_eq!(deadlines.end(&assignment, &status), end);
         let met = RolloutAssignmentStatus { deadline: Some(state(DeadlineState::Met)), ..status };
         assert_eq!(deadlines.end(&assignment, &met), None);
-        assert!(deadlines.lock().is_empty());
+        assert!(lock(&deadlines.0).is_empty());
     }
 }

@@ -272,7 +272,6 @@ fn is_left_alone(entry: &Value, FieldsToSet { object: (_, _, name), paths, .. }:
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn owner(metadata: &str) -> Option<GitOwner> {

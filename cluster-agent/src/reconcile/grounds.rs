@@ -65,7 +65,6 @@ impl Grounds {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::Manifest;
     use serde_json::json;
 

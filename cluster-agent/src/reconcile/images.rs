@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use crds::{AssignedWorkload, Intent, Outcome, RolloutAssignment, images_hash};
-use kube::Api;
 
 use super::git::{self, FieldsToSet};
 use super::ladder::{Answer, deed};
-use super::plan::{self, Images, Step, plan};
+use super::plan::{self, Step, plan};
 use super::workload::{self, Workload};
 use super::{Error, Reconciler, apply, nodes, now, stuck};
 use crate::assignment::Assignment;
@@ -34,7 +33,6 @@ impl Reconciler {
     /// Takes the next step of an assignment about this workload, of which `live` was read before the assignment was.
     pub(super) async fn step_images(
         &self,
-        api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         current: RolloutAssignment,
         (target, mut live): (&AssignedWorkload, Option<Workload>),
@@ -42,24 +40,24 @@ impl Reconciler {
         let refused = self.grounds.refuses_images(&target.namespace);
         if let Some(message) = refused.filter(|_| assignment.spec.intent != Intent::Withdraw) {
             let answer = plan::answer(assignment, None, Outcome::Refused, message);
-            return self.answer(api, assignment, current, answer).await;
+            return self.answer(assignment, current, answer).await;
         }
         if let Some(live) = &mut live {
             self.see_through(assignment, target, live).await;
             if let Some(message) = self.kept_by_git(assignment, target, live).await {
                 let answer = plan::answer(assignment, Some(live), Outcome::OwnedByGit, message);
-                return self.answer(api, assignment, current, answer).await;
+                return self.answer(assignment, current, answer).await;
             }
         }
         match plan(assignment, live.as_ref()) {
-            Step::Withdraw => self.withdraw(api, assignment, current).await,
+            Step::Withdraw => self.withdraw(assignment, current).await,
             Step::Answer(answer) => {
                 let answer =
                     self.unstick(assignment, (target, live.as_ref()), plan::wanted(assignment), *answer).await?;
-                self.answer(api, assignment, current, answer).await
+                self.answer(assignment, current, answer).await
             }
-            Step::Apply(images) => match live {
-                Some(live) => self.apply(api, assignment, current, (target, &live), images).await,
+            Step::Apply { images, drifted } => match live {
+                Some(live) => self.apply(assignment, current, (target, &live), &images, drifted).await,
                 // What is not there is never planned to be changed.
                 None => Ok(Finish::Failed),
             },
@@ -165,41 +163,40 @@ impl Reconciler {
 
     async fn apply(
         &self,
-        api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         current: RolloutAssignment,
         (target, live): (&AssignedWorkload, &Workload),
-        images: Images,
+        images: &BTreeMap<String, String>,
+        drifted: bool,
     ) -> Result<Finish, Error> {
         self.check_mark(assignment).await?;
         let manager = apply::manager(&assignment.spec.rollout.name);
-        let body = apply::body(target, live, &images.images, &manager);
+        let body = apply::body(target, live, images, &manager);
         let change = apply::apply(&self.client, target, &body, (&manager, false));
         let mut applied = match self.held.during(change).await.ok_or(Error::NotHeld)? {
             Ok(applied) => applied,
-            Err(error) => return self.not_applied(api, assignment, current, live, error).await,
+            Err(error) => return self.not_applied(assignment, current, live, error).await,
         };
-        self.metrics.applied(deed(assignment, images.drifted));
+        self.metrics.applied(deed(assignment, drifted));
         let (rollout, intent) = (&assignment.spec.rollout.name, assignment.spec.intent.as_str());
-        tracing::info!(rollout, intent, fence = %assignment.spec.fence, drifted = images.drifted, "set the images");
-        if images.drifted {
+        tracing::info!(rollout, intent, fence = %assignment.spec.fence, drifted, "set the images");
+        if drifted {
             self.repairs.note(assignment, Instant::now());
         }
         // Whatever a policy has made of them is what the member runs for them.
         let made = applied.clone();
-        applied.note_rewritten(&images.images, &made);
+        applied.note_rewritten(images, &made);
         let refusal = match assignment.spec.intent {
             Intent::Apply if !assignment.has_given_up() => self.try_images_back(assignment, target, &applied).await,
             _ => None,
         };
         let Step::Answer(answer) = plan(assignment, Some(&applied)) else { return Ok(Finish::Failed) };
-        self.answer(api, &assignment.with_return(refusal), current, *answer).await
+        self.answer(&assignment.with_return(refusal), current, *answer).await
     }
 
     /// Reports what the API server refuses as such; everything else starts over.
     async fn not_applied(
         &self,
-        api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         current: RolloutAssignment,
         live: &Workload,
@@ -211,7 +208,7 @@ impl Reconciler {
         };
         self.metrics.applied("refused");
         let answer = plan::answer(assignment, Some(live), Outcome::Refused, message.clone());
-        self.answer(api, assignment, current, answer).await?;
+        self.answer(assignment, current, answer).await?;
         Err(Error::Refused(message))
     }
 }

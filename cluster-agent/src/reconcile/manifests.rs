@@ -47,7 +47,6 @@ use crds::{
     WorkloadKind, WorkloadObservation,
 };
 use futures::{StreamExt as _, stream};
-use kube::Api;
 
 use self::hidden::{Hidden, hiding};
 use self::sight::{Live, Lives, ObjectsComparison};
@@ -202,7 +201,6 @@ impl Reconciler {
     /// Takes the next step of an assignment about objects, which were read before the assignment was.
     pub(super) async fn step_objects(
         &self,
-        api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         current: RolloutAssignment,
         read: RolloutObjects,
@@ -210,13 +208,13 @@ impl Reconciler {
         let rollout = &assignment.spec.rollout.name;
         if assignment.spec.intent == Intent::Withdraw {
             self.check_mark(assignment).await?;
-            let finish = self.withdraw(api, assignment, current).await?;
+            let finish = self.withdraw(assignment, current).await?;
             self.forget_objects(rollout, &read).await;
             return Ok(finish);
         }
         let mut look = match self.look_at(assignment, read) {
             Ok(look) => look,
-            Err(message) => return self.refuse(api, assignment, current, (None, message)).await,
+            Err(message) => return self.refuse(assignment, current, (None, message)).await,
         };
         if let Some(error) = look.blocked() {
             return Err(error);
@@ -235,23 +233,23 @@ impl Reconciler {
                     answer.outcome != Outcome::Progressing || look.wanted.objects.iter().all(|one| !one.is_part);
                 let again = again.or_else(|| (!is_watched).then(|| Instant::now() + SOON));
                 let assignment = look.tried_back.as_deref().unwrap_or(assignment);
-                let finish = self.answer(api, assignment, current, answer).await?;
+                let finish = self.answer(assignment, current, answer).await?;
                 Ok(again.map_or(finish, Finish::At))
             }
             // One part of the change is there, and another one won't come: all of it goes back.
             Err(Halt::Refused(message)) if look.is_half_done() && assignment.returns_by_itself() => {
                 let workload = look.seen().health().observation;
-                self.answer(api, assignment, current, ladder::retreats(assignment, workload, &message)).await
+                self.answer(assignment, current, ladder::retreats(assignment, workload, &message)).await
             }
             Err(Halt::Refused(message)) => {
                 let workload = Some(look.seen().health().observation);
-                self.refuse(api, assignment, current, (workload, message)).await
+                self.refuse(assignment, current, (workload, message)).await
             }
             Err(Halt::Failed(error)) if hitches::is_told(assignment, &error) => {
                 let workload = WorkloadObservation { snapshot: None, ..look.seen().health().observation };
                 let answer = ladder::stumbles(assignment, workload, with_causes(&error));
                 let gives_up = answer.gives_up;
-                let finish = self.answer(api, assignment, current, answer).await?;
+                let finish = self.answer(assignment, current, answer).await?;
                 if gives_up { Ok(finish) } else { Err(error) }
             }
             Err(Halt::Failed(error)) => Err(error),
@@ -261,7 +259,6 @@ impl Reconciler {
     /// Says what somebody has to change; until then it is tried again and again.
     async fn refuse(
         &self,
-        api: &Api<RolloutAssignment>,
         assignment: &Assignment,
         current: RolloutAssignment,
         (workload, message): (Option<WorkloadObservation>, String),
@@ -270,7 +267,7 @@ impl Reconciler {
         // What it is called is known only when all of it could be tried.
         let workload = workload.map(|seen| WorkloadObservation { snapshot: None, ..seen });
         let answer = ladder::answer(assignment, workload, Outcome::Refused, message.clone());
-        self.answer(api, assignment, current, answer).await?;
+        self.answer(assignment, current, answer).await?;
         Err(Error::Refused(message))
     }
 

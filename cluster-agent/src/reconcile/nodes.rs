@@ -272,7 +272,6 @@ async fn look(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::workload::fixtures::{DAEMON_SET, workload};
     use super::*;
 

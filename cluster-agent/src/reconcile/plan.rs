@@ -19,23 +19,12 @@ pub enum Step {
     /// There is nothing to apply; say this.
     Answer(Box<Answer>),
     /// Set these images.
-    Apply(Images),
-}
-
-/// Images to set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Images {
-    /// The image of each container, by the container's name.
-    pub images: BTreeMap<String, String>,
-    /// True if the images were set before, and somebody changed them since.
-    pub drifted: bool,
-}
-
-impl Images {
-    /// The hash of the images.
-    pub fn hash(&self) -> String {
-        images_hash(&self.images)
-    }
+    Apply {
+        /// The image of each container, by the container's name.
+        images: BTreeMap<String, String>,
+        /// True if the images were set before, and somebody changed them since.
+        drifted: bool,
+    },
 }
 
 /// A workload, held against the images that are wanted.
@@ -108,7 +97,7 @@ pub fn plan(assignment: &Assignment, live: Option<&Workload>) -> Step {
     }
     match ladder::next(assignment, &ImagesComparison { workload, wanted: &images, target: &target.to_string() }) {
         Next::Answer(answer) => Step::Answer(Box::new(answer)),
-        Next::Set { drifted } => Step::Apply(Images { images, drifted }),
+        Next::Set { drifted } => Step::Apply { images, drifted },
     }
 }
 

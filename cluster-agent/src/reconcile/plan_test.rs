@@ -1,19 +1,13 @@
 //! Tests of the decisions, in tables.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
+use crds::{Deadline, DeadlineState, OnDeadline, OnDrift, RolloutAssignment};
 
-use crds::{Deadline, DeadlineState, OnDeadline, OnDrift, RolloutAssignment, RolloutAssignmentStatus};
-
-use super::super::workload::fixtures::{DEPLOYMENT, STATEFUL_SET, workload};
+use super::super::workload::fixtures::{DEPLOYMENT, STATEFUL_SET, images, workload};
 use super::*;
-use crate::assignment::fixtures::{accepted, assignment};
+use crate::assignment::fixtures::{self, accepted, assignment};
 
 const V2: (&str, &str) = ("shop:v1", "shop:v2");
 const V9: (&str, &str) = ("shop:v1", "shop:v9");
-
-fn images(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs.iter().map(|(name, image)| ((*name).to_owned(), (*image).to_owned())).collect()
-}
 
 /// `Apply` of shop:v2 over what the fixture runs.
 fn apply() -> RolloutAssignment {
@@ -39,15 +33,7 @@ fn answered(
     outcome: Outcome,
     applied: Option<&BTreeMap<String, String>>,
 ) -> RolloutAssignment {
-    let mut object = accepted(&assignment.spec, None);
-    object.status = Some(RolloutAssignmentStatus {
-        fence: assignment.spec.fence,
-        sequence: 1,
-        outcome,
-        applied_hash: applied.map(images_hash),
-        ..RolloutAssignmentStatus::default()
-    });
-    object
+    fixtures::answered(&assignment.spec, outcome, applied.map(images_hash).as_deref())
 }
 
 fn outcome(step: Step) -> (Outcome, String) {
@@ -58,7 +44,7 @@ fn outcome(step: Step) -> (Outcome, String) {
 }
 
 fn applies(drifted: bool, pairs: &[(&str, &str)]) -> Step {
-    Step::Apply(Images { images: images(pairs), drifted })
+    Step::Apply { images: images(pairs), drifted }
 }
 
 #[test]

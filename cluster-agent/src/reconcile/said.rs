@@ -1,7 +1,9 @@
 //! The rollouts whose present status this term of the Lease has told the hub.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+
+use crate::lock::lock;
 
 /// Names of rollouts; at most as many as there are assignments.
 #[derive(Debug, Default)]
@@ -10,27 +12,22 @@ pub struct ReportedRollouts(Mutex<BTreeSet<String>>);
 impl ReportedRollouts {
     /// Forgets all, as a term begins: whatever terms before have said may not have arrived.
     pub fn restart(&self) {
-        self.lock().clear();
+        lock(&self.0).clear();
     }
 
     /// Notes that the present status is on its way.
     pub fn note(&self, rollout: &str) {
-        self.lock().insert(rollout.to_owned());
+        lock(&self.0).insert(rollout.to_owned());
     }
 
     /// Notes that the status may be another one now.
     pub fn forget(&self, rollout: &str) {
-        self.lock().remove(rollout);
+        lock(&self.0).remove(rollout);
     }
 
     /// True if the present status was said.
     pub fn knows(&self, rollout: &str) -> bool {
-        self.lock().contains(rollout)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        // A panic can't leave the set half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).contains(rollout)
     }
 }
 

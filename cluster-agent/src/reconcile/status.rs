@@ -35,7 +35,7 @@ pub fn next(assignment: &Assignment, answer: Answer, now: Time) -> Option<Rollou
         applied_hash,
         workload,
         message: within(outcome, &message, MAX_MESSAGE_CHARS - since.len()) + &since,
-        return_refusal: assignment.return_refusal().map(|refusal| crds::shortened(refusal, MAX_MESSAGE_CHARS)),
+        return_refusal: assignment.return_refusal().map(bounded),
         changed_at: Some(unchanged_since.unwrap_or(now)),
         cause,
         completed_jobs: completed_jobs
@@ -84,22 +84,13 @@ pub fn bounded(message: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::time_from_millis;
 
     use super::*;
     use crate::assignment::fixtures::{self, accepted, as_read, assignment};
 
     fn answer(outcome: Outcome, message: &str) -> Answer {
-        Answer {
-            outcome,
-            message: message.to_owned(),
-            cause: None,
-            completed_jobs: None,
-            workload: None,
-            applied_hash: None,
-            gives_up: false,
-        }
+        super::super::ladder::answer(&as_read(&assignment(5)), None, outcome, message.to_owned())
     }
 
     #[test]

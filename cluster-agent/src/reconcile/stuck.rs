@@ -109,7 +109,6 @@ pub async fn delete(client: &Client, target: &AssignedWorkload, pod: &PodView) -
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::workload::fixtures::{DAEMON_SET, STATEFUL_SET, workload};
     use super::*;
     use crate::assignment::fixtures::{as_read, assignment};

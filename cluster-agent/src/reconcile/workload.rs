@@ -327,7 +327,6 @@ pub async fn read(client: &Client, target: &AssignedWorkload) -> Result<Option<W
 
 #[cfg(test)]
 pub(crate) mod fixtures {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     /// A Deployment of three replicas, all of them up, with an init container and a sidecar.
@@ -337,19 +336,23 @@ pub(crate) mod fixtures {
     /// A `DaemonSet` on two nodes, both up.
     pub(crate) const DAEMON_SET: &str = include_str!("fixtures/daemonset.yaml");
 
-    /// The view of a manifest, with some texts in it replaced.
-    pub(crate) fn workload(manifest: &str, replacements: &[(&str, &str)]) -> Workload {
+    /// Images by the names of their containers.
+    pub(crate) fn images(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        pairs.iter().map(|(name, image)| ((*name).to_owned(), (*image).to_owned())).collect()
+    }
+
+    /// The object of a manifest, with some texts in it replaced.
+    pub(crate) fn fixture(manifest: &str, replacements: &[(&str, &str)]) -> serde_json::Value {
         let text = replacements.iter().fold(manifest.to_owned(), |text, (from, to)| {
             assert!(text.contains(from), "'{from}' is not in the fixture");
             text.replace(from, to)
         });
-        if text.contains("kind: Deployment") {
-            Workload::from(&crds::yaml::from_str::<Deployment>(&text).unwrap())
-        } else if text.contains("kind: StatefulSet") {
-            Workload::from(&crds::yaml::from_str::<StatefulSet>(&text).unwrap())
-        } else {
-            Workload::from(&crds::yaml::from_str::<DaemonSet>(&text).unwrap())
-        }
+        crds::yaml::from_str(&text).unwrap()
+    }
+
+    /// The view of such an object.
+    pub(crate) fn workload(manifest: &str, replacements: &[(&str, &str)]) -> Workload {
+        crate::reconcile::manifests::readiness::workload(&fixture(manifest, replacements)).unwrap()
     }
 }
 

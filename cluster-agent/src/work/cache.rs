@@ -27,7 +27,7 @@ const WATCH_SECONDS: u32 = 60;
 pub struct Cache {
     store: Store<RolloutAssignment>,
     listed: AtomicBool,
-    changes: watch::Sender<u64>,
+    changes: watch::Sender<()>,
 }
 
 /// Writes what the watch says into the cache.
@@ -37,7 +37,7 @@ impl Cache {
     /// An empty cache, and what fills it.
     pub fn new() -> (Arc<Self>, Writer) {
         let (store, writer) = reflector::store();
-        let cache = Self { store, listed: AtomicBool::new(false), changes: watch::channel(0).0 };
+        let cache = Self { store, listed: AtomicBool::new(false), changes: watch::Sender::new(()) };
         (Arc::new(cache), writer)
     }
 
@@ -93,7 +93,7 @@ impl Cache {
     }
 
     /// Tells of each change.
-    pub fn subscribe(&self) -> watch::Receiver<u64> {
+    pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 }
@@ -141,7 +141,7 @@ pub async fn follow(
                 if matches!(event, Event::InitDone) {
                     cache.listed.store(true, Ordering::Relaxed);
                 }
-                cache.changes.send_modify(|count| *count = count.wrapping_add(1));
+                cache.changes.send_replace(());
             }
             Err(error) => tracing::warn!(error = with_causes(&error), "the watch of assignments broke, trying again"),
         }

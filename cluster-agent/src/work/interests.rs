@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crds::ROLLOUT_LABEL;
@@ -18,7 +18,8 @@ use tracing::Instrument as _;
 
 use super::queue::Queue;
 use super::watches::WATCH_SECONDS;
-use crate::cluster::resource;
+use crate::cluster::{api, resource};
+use crate::lock::lock;
 use crate::logging::with_causes;
 
 /// The wait for further objects: those of a rollout become known one look after another.
@@ -42,13 +43,9 @@ impl Place {
         Self { group, version, kind, plural, namespace: namespace.to_owned() }
     }
 
-    fn api(&self, client: Client) -> Api<PartialObjectMeta<DynamicObject>> {
+    fn api(&self, client: &Client) -> Api<PartialObjectMeta<DynamicObject>> {
         let Self { group, version, kind, plural, namespace } = self;
-        let resource = resource(group, version, kind, plural);
-        match namespace.as_str() {
-            "" => Api::all_with(client, &resource),
-            namespace => Api::namespaced_with(client, namespace, &resource),
-        }
+        api(client, &resource(group, version, kind, plural), namespace)
     }
 }
 
@@ -62,7 +59,7 @@ pub struct Interests {
 impl Interests {
     /// Notes the places where the objects of a rollout are.
     pub fn set(&self, rollout: &str, places: &BTreeSet<Place>) {
-        let before = self.lock().insert(rollout.to_owned(), places.clone());
+        let before = lock(&self.places).insert(rollout.to_owned(), places.clone());
         if before.as_ref() != Some(places) {
             self.changed.notify_one();
         }
@@ -70,19 +67,14 @@ impl Interests {
 
     /// Forgets the places of a rollout whose assignment is gone.
     pub fn forget(&self, rollout: &str) {
-        if self.lock().remove(rollout).is_some() {
+        if lock(&self.places).remove(rollout).is_some() {
             self.changed.notify_one();
         }
     }
 
     /// All places.
     fn all(&self) -> BTreeSet<Place> {
-        self.lock().values().flatten().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, BTreeSet<Place>>> {
-        // A panic can't leave the map half changed.
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.places).values().flatten().cloned().collect()
     }
 }
 
@@ -94,7 +86,7 @@ pub async fn run(client: Client, interests: Arc<Interests>, queue: Arc<Queue>) {
         running.retain(|place, watch| needed.contains(place) && !watch.is_finished());
         for place in needed {
             running.entry(place.clone()).or_insert_with(|| {
-                let watch = follow(place.api(client.clone()), place, Arc::clone(&queue));
+                let watch = follow(place.api(&client), place, Arc::clone(&queue));
                 AbortOnDropHandle::new(tokio::spawn(watch.in_current_span()))
             });
         }
@@ -125,14 +117,7 @@ mod tests {
     use super::*;
 
     fn place(plural: &str) -> Place {
-        let text = |text: &str| text.to_owned();
-        Place {
-            group: text("apps"),
-            version: text("v1"),
-            kind: text("Any"),
-            plural: text(plural),
-            namespace: text("shop"),
-        }
+        Place::of(&resource("apps", "v1", "Any", plural), "shop")
     }
 
     #[test]

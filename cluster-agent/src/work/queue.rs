@@ -2,11 +2,12 @@
 //! after an error, and regularly when nothing happens.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
+use crate::lock::lock;
 use crate::retry;
 
 /// The time between looks at an assignment about which nothing was heard.
@@ -114,6 +115,7 @@ impl Schedule {
 /// The queue of work.
 #[derive(Debug, Default)]
 pub struct Queue {
+    /// The schedule. A panic in the middle of a change can at worst lose a wake-up, and resync heals it.
     schedule: Mutex<Schedule>,
     changed: Notify,
 }
@@ -121,27 +123,27 @@ pub struct Queue {
 impl Queue {
     /// Works on this assignment now. `false`: there is no room, and the next resync of the cache has to bring it.
     pub fn wake(&self, name: &str) -> bool {
-        let room = self.lock().wake(name, Instant::now());
+        let room = lock(&self.schedule).wake(name, Instant::now());
         self.changed.notify_one();
         room
     }
 
     /// Works on this assignment in a moment, in which more may become known.
     pub fn wake_soon(&self, name: &str) -> bool {
-        let room = self.lock().wake(name, Instant::now() + BUNCH);
+        let room = lock(&self.schedule).wake(name, Instant::now() + BUNCH);
         self.changed.notify_one();
         room
     }
 
     /// Forgets an assignment that is gone.
     pub fn forget(&self, name: &str) {
-        self.lock().forget(name);
+        lock(&self.schedule).forget(name);
     }
 
     /// Starts over with these assignments: whoever worked before is gone. They are listed under the lock, so whoever
     /// is woken and not among them is woken afterwards.
     pub fn restart(&self, names: impl FnOnce() -> Vec<String>) {
-        let mut schedule = self.lock();
+        let mut schedule = lock(&self.schedule);
         *schedule = Schedule::default();
         let now = Instant::now();
         for name in names() {
@@ -154,7 +156,7 @@ impl Queue {
     /// Waits for the next piece of work; each has to be [finished](Self::finish).
     pub async fn next(&self) -> String {
         loop {
-            let next = self.lock().next(Instant::now());
+            let next = lock(&self.schedule).next(Instant::now());
             match next {
                 Next::Now(name) => return name,
                 Next::At(due) => tokio::select! {
@@ -168,13 +170,8 @@ impl Queue {
 
     /// Notes that a piece of work ended.
     pub fn finish(&self, name: &str, finish: Finish) {
-        self.lock().finish(name, finish, Instant::now(), retry::chance());
+        lock(&self.schedule).finish(name, finish, Instant::now(), retry::chance());
         self.changed.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Schedule> {
-        // Each change is a few map operations; a panic in between can at worst lose a wake-up, and resync heals it.
-        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -282,8 +279,8 @@ mod tests {
             vec!["a".to_owned()]
         });
         let now = Instant::now();
-        assert_eq!(queue.lock().next(now), name("a"));
-        assert_eq!(queue.lock().next(now), Next::Never);
+        assert_eq!(lock(&queue.schedule).next(now), name("a"));
+        assert_eq!(lock(&queue.schedule).next(now), Next::Never);
     }
 
     #[test]

@@ -1,26 +1,22 @@
 //! One watch for each workload that an assignment is about: any change of the workload queues the assignment at once.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crds::WorkloadKind;
 use futures::StreamExt as _;
-use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use kube::api::PartialObjectMeta;
+use kube::api::{DynamicObject, PartialObjectMeta};
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Api, Client, Resource};
-use serde::de::DeserializeOwned;
+use kube::{Api, Client};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
 use super::cache::Cache;
 use super::queue::Queue;
 use crate::assignment::WorkloadTarget;
+use crate::cluster::resource;
 use crate::logging::with_causes;
 
 /// The time after which the API server ends each watch, in seconds. A dead watch is noticed 5 s later; resync works
@@ -35,9 +31,8 @@ pub async fn run(client: Client, cache: Arc<Cache>, queue: Arc<Queue>) {
     let mut running: BTreeMap<WorkloadTarget, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         let needed = cache.workloads();
-        for target in ended(&running, &needed) {
-            running.remove(&target);
-        }
+        // One that has ended by a fault of ours starts again.
+        running.retain(|target, watch| needed.contains(target) && !watch.is_finished());
         for target in needed {
             running.entry(target.clone()).or_insert_with(|| {
                 let watch = follow(client.clone(), target, Arc::clone(&cache), Arc::clone(&queue));
@@ -52,30 +47,11 @@ pub async fn run(client: Client, cache: Arc<Cache>, queue: Arc<Queue>) {
     }
 }
 
-/// Watches that nobody needs any more, and those that ended by a fault of ours.
-fn ended(
-    running: &BTreeMap<WorkloadTarget, AbortOnDropHandle<()>>,
-    needed: &BTreeSet<WorkloadTarget>,
-) -> Vec<WorkloadTarget> {
-    let ended = running.iter().filter(|(target, handle)| !needed.contains(*target) || handle.is_finished());
-    ended.map(|(target, _)| target.clone()).collect()
-}
-
-async fn follow(client: Client, target: WorkloadTarget, cache: Arc<Cache>, queue: Arc<Queue>) {
-    match target.kind {
-        WorkloadKind::Deployment => follow_kind::<Deployment>(client, target, cache, queue).await,
-        WorkloadKind::StatefulSet => follow_kind::<StatefulSet>(client, target, cache, queue).await,
-        WorkloadKind::DaemonSet => follow_kind::<DaemonSet>(client, target, cache, queue).await,
-    }
-}
-
 /// Follows one workload. Only metadata is asked for: its resourceVersion changes with the status too, and the object is
 /// read afresh anyway.
-async fn follow_kind<K>(client: Client, target: WorkloadTarget, cache: Arc<Cache>, queue: Arc<Queue>)
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug + Send + 'static,
-{
-    let api: Api<PartialObjectMeta<K>> = Api::namespaced(client, &target.namespace);
+async fn follow(client: Client, target: WorkloadTarget, cache: Arc<Cache>, queue: Arc<Queue>) {
+    let resource = resource("apps", "v1", target.kind.as_str(), target.kind.plural());
+    let api: Api<PartialObjectMeta<DynamicObject>> = Api::namespaced_with(client, &target.namespace, &resource);
     let config = watcher::Config::default().fields(&format!("metadata.name={}", target.name)).timeout(WATCH_SECONDS);
     let mut events = pin!(watcher(api, config).default_backoff());
     while let Some(event) = events.next().await {

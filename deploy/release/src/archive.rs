@@ -1,8 +1,7 @@
 //! Archives whose bytes depend on their content alone: no times, no owners, in a fixed order.
 
 use std::fmt::Write as _;
-use std::io::{Read, Write};
-use std::path::Path;
+use std::io::Write;
 
 use anyhow::{Context as _, Result};
 use sha2::{Digest as _, Sha256};
@@ -44,12 +43,4 @@ pub fn sha256(content: &[u8]) -> String {
         let _ = write!(text, "{byte:02x}");
         text
     })
-}
-
-/// SHA-256 of a file.
-pub fn sha256_of_file(path: &Path) -> Result<String> {
-    let mut content = Vec::new();
-    let file = std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut content));
-    file.with_context(|| format!("failed to read \"{}\"", path.display()))?;
-    Ok(sha256(&content))
 }

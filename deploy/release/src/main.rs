@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 use flate2::{Compression, GzBuilder};
-use release::archive::{READABLE, add_file, sha256_of_file};
+use release::archive::{READABLE, add_file, sha256};
 use release::bill::bill;
 use release::image::{Image, architecture};
 use release::programs::build;
@@ -127,7 +127,7 @@ fn sums(folder: &Path) -> Result<String> {
     for path in names {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if name != "SHA256SUMS" {
-            writeln!(lines, "{}  {name}", sha256_of_file(&path)?)?;
+            writeln!(lines, "{}  {name}", sha256(&read(&path)?))?;
         }
     }
     Ok(lines)

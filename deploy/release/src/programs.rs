@@ -21,6 +21,8 @@ pub fn build(repository: &Path, names: &[&str]) -> Result<BTreeMap<String, PathB
     // Without what is for tests alone.
     command.args(["--no-default-features", "--features", "global-controller/etcd"]);
     command.args(["--config", &format!("target.{system}.rustflags={flags}")]);
+    // Line tables would be stripped anyway.
+    command.args(["--config", "profile.release.debug=false"]);
     command.args(names.iter().flat_map(|name| ["--bin", name]));
     command.args(["--message-format", "json-render-diagnostics"]);
     let output = command.current_dir(repository).stderr(Stdio::inherit()).output().context("failed to run cargo")?;

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Duration, sleep};
 
 use super::{BUILD_DEADLINE, Origin, Program, Registry, golang, packages};
+use crate::disk;
 use crate::progress::{Progress, human};
 
 /// Time between two tries of the lock, while another process fills the same place.
@@ -60,7 +61,7 @@ impl Place {
     /// Obtains the programs, unless another process does or did. They appear all at once or not at all.
     pub(super) async fn fill(&self, progress: &Progress) -> Result<()> {
         let cache = cache_folder()?;
-        fs::create_dir_all(&cache).with_context(|| format!("failed to create \"{}\"", cache.display()))?;
+        disk::create_folder(&cache)?;
         let _lock = self.lock(progress).await?;
         if self.is_filled() {
             return Ok(());
@@ -68,7 +69,7 @@ impl Place {
         let unfinished = self.path.with_extension("unfinished");
         // Whoever ended in the middle left something behind.
         let _ = fs::remove_dir_all(&unfinished);
-        fs::create_dir_all(&unfinished).with_context(|| format!("failed to create \"{}\"", unfinished.display()))?;
+        disk::create_folder(&unfinished)?;
         if !self.unpack(&unfinished, progress).await {
             golang::build(self, &unfinished, progress).await?;
         }
@@ -91,8 +92,7 @@ impl Place {
 
     async fn lock(&self, progress: &Progress) -> Result<File> {
         let path = self.path.with_extension("lock");
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-        let file = file.with_context(|| format!("failed to open \"{}\"", path.display()))?;
+        let file = disk::lock_file(&path)?;
         let deadline = Instant::now() + BUILD_DEADLINE;
         let mut told = false;
         while file.try_lock().is_err() {

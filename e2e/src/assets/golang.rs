@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 
 use super::cache::Place;
 use super::{Origin, Program, Registry, run_build};
+use crate::disk;
 use crate::process::{Launch, find_on_path, tail};
 use crate::progress::{Progress, human};
 
@@ -110,8 +111,7 @@ fn packages(origin: Origin) -> &'static [&'static str] {
 
 /// Linker flags: small, and with Kubernetes' version set where clients look at it; they would see v0.0.0.
 fn linker_flags(module: &Path) -> Result<String> {
-    let file = module.join("go.mod");
-    let text = std::fs::read_to_string(&file).with_context(|| format!("failed to read \"{}\"", file.display()))?;
+    let text = disk::read(&module.join("go.mod"))?;
     let required = text.lines().find_map(|line| line.trim().strip_prefix("k8s.io/kubernetes v"));
     let version = required.and_then(|rest| rest.split_whitespace().next()).unwrap_or("0.0.0");
     let mut numbers = version.split('.');
@@ -134,7 +134,6 @@ pub async fn go_module(module: &str) -> Result<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

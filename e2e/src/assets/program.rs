@@ -55,33 +55,6 @@ impl Program {
         Self::Helm,
     ];
 
-    /// All programs.
-    pub const ALL: [Self; 18] = {
-        let [etcd, apiserver, controller_manager, scheduler, kubectl, kwok, helm] = Self::CLUSTERS;
-        let [kustomize_controller, source_controller, crane] = Self::FLUX;
-        let [application_controller, applicationset_controller, repo_server, miniredis] = Self::ARGO_CD;
-        [
-            etcd,
-            apiserver,
-            controller_manager,
-            scheduler,
-            kubectl,
-            kwok,
-            helm,
-            Self::Prometheus,
-            Self::Promtool,
-            Self::Alertmanager,
-            kustomize_controller,
-            source_controller,
-            crane,
-            application_controller,
-            applicationset_controller,
-            repo_server,
-            miniredis,
-            Self::Otelcol,
-        ]
-    };
-
     /// The programs of Flux, with a registry for its artifacts.
     pub const FLUX: [Self; 3] = [Self::KustomizeController, Self::SourceController, Self::Crane];
 
@@ -159,20 +132,6 @@ impl Program {
             _ => None,
         }
     }
-
-    pub(super) fn origin(self) -> Origin {
-        match self {
-            Self::Prometheus | Self::Promtool => Origin::Prometheus,
-            Self::Alertmanager => Origin::Alertmanager,
-            Self::KustomizeController | Self::SourceController | Self::Crane => Origin::Flux,
-            Self::ArgocdApplicationController
-            | Self::ArgocdApplicationsetController
-            | Self::ArgocdRepoServer
-            | Self::Miniredis => Origin::ArgoCd,
-            Self::Otelcol => Origin::Collector,
-            _ => Origin::Kubernetes,
-        }
-    }
 }
 
 /// Programs that are obtained in one go. Each origin is a Go module in `e2e/tools`: those whose dependencies disagree
@@ -197,8 +156,17 @@ impl Origin {
     pub(super) const ALL: [Self; 6] =
         [Self::Prometheus, Self::Alertmanager, Self::Collector, Self::ArgoCd, Self::Flux, Self::Kubernetes];
 
+    /// All programs that come from it.
     pub(super) fn programs(self) -> impl Iterator<Item = Program> {
-        Program::ALL.into_iter().filter(move |program| program.origin() == self)
+        let programs: &[Program] = match self {
+            Self::Kubernetes => &Program::CLUSTERS,
+            Self::Prometheus => &[Program::Prometheus, Program::Promtool],
+            Self::Alertmanager => &[Program::Alertmanager],
+            Self::Flux => &Program::FLUX,
+            Self::ArgoCd => &Program::ARGO_CD,
+            Self::Collector => &[Program::Otelcol],
+        };
+        programs.iter().copied()
     }
 
     /// Folder of its Go module.

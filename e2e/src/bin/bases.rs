@@ -2,9 +2,10 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use e2e::assets::{Assets, Program};
 use e2e::bases::files;
+use e2e::disk;
 use e2e::progress::Progress;
 
 #[tokio::main]
@@ -15,7 +16,7 @@ async fn main() -> ExitCode {
 async fn run() -> Result<ExitCode> {
     let assets = Assets::ensure(&[Program::Helm], &Progress::stderr()).await?;
     for (file, text) in files(&assets).await? {
-        std::fs::write(&file, text).with_context(|| format!("failed to write \"{}\"", file.display()))?;
+        disk::write(&file, text)?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -72,7 +72,7 @@ async fn run() -> Result<ExitCode> {
 async fn play_all(playground: &Playground, screen: &Screen) -> Result<bool> {
     let mut as_expected = true;
     for scenario in [Scenario::good(), Scenario::bad(), Scenario::lossy()] {
-        as_expected &= play(playground, &scenario, screen).await?.as_expected;
+        as_expected &= play(playground, &scenario, screen).await?;
     }
     Ok(as_expected)
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use e2e::disk;
 use serde_json::{Value, json};
 
 const KINDS: [&str; 3] = ["ClusterScopeRollout", "MemberCluster", "RolloutAction"];
@@ -44,7 +45,7 @@ fn main() -> Result<()> {
         }
         seen.append(&mut fields);
     }
-    std::fs::write(&target, text).with_context(|| format!("failed to write \"{}\"", target.display()))?;
+    disk::write(&target, text)?;
     println!("{count} of {} objects, {} fields", all.len(), seen.len());
     Ok(())
 }

@@ -22,18 +22,17 @@ pub(super) struct Ports {
     pub apiserver: u16,
 }
 
-/// The database. If `durable`, it waits until each write is on the disk, for tests of power cuts; else it is faster.
-pub(super) fn etcd(assets: &Assets, dir: &Path, ports: &Ports, durable: bool) -> Launch {
+/// The database. It doesn't wait for the disk: no test cuts the power.
+pub(super) fn etcd(assets: &Assets, dir: &Path, ports: &Ports) -> Launch {
     let client = format!("http://127.0.0.1:{}", ports.etcd);
     let peer = format!("http://127.0.0.1:{}", ports.etcd_peer);
-    let launch = Launch::new(assets.path(Program::Etcd))
+    Launch::new(assets.path(Program::Etcd))
         .arg("--data-dir")
         .arg(dir.join("etcd"))
         .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
         .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
         .args(["--initial-cluster", &format!("default={peer}")])
-        .args(["--log-level", "warn"]);
-    if durable { launch } else { launch.arg("--unsafe-no-fsync") }
+        .args(["--log-level", "warn", "--unsafe-no-fsync"])
 }
 
 /// File with the configuration of an API server's traces.

@@ -1,33 +1,25 @@
 //! The scenarios that the demo can show.
 
-use std::time::Duration;
-
 use crds::Phase;
 
 use crate::playground::samples;
 
-/// Longest time that a rollout may take on a busy machine; each needs about a minute.
-const DEADLINE: Duration = Duration::from_mins(10);
+/// Name of the rollout in all scenarios, and of the Deployment that it changes.
+pub(super) const NAME: &str = "checkout";
 
 /// A rollout, and how it should end.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// Name of the `ClusterScopeRollout`.
-    pub name: String,
     /// Its subject, in a sentence or two.
-    pub explanation: String,
+    pub explanation: &'static str,
     /// The rollout as one would write it.
     pub manifest: String,
-    /// Name of the Deployment in namespace `shop`.
-    pub workload: String,
     /// Phase in which it should end.
     pub phase: Phase,
     /// Image that the rollout brings.
     pub brings: String,
     /// Image that every member should run in the end.
     pub image: String,
-    /// Time to wait for the end.
-    pub deadline: Duration,
 }
 
 impl Scenario {
@@ -35,15 +27,11 @@ impl Scenario {
     pub fn good() -> Self {
         let image = samples::image("checkout", "v2");
         Self {
-            name: "checkout".to_owned(),
-            explanation: "A good rollout: every member runs checkout:v1 and gets checkout:v2, a few members first."
-                .to_owned(),
+            explanation: "A good rollout: every member runs checkout:v1 and gets checkout:v2, a few members first.",
             manifest: manifest(&image, ""),
-            workload: "checkout".to_owned(),
             phase: Phase::Succeeded,
             brings: image.clone(),
             image,
-            deadline: DEADLINE,
         }
     }
 
@@ -52,10 +40,8 @@ impl Scenario {
         let image = samples::image("checkout", "never-ready-3");
         let deadline = "    progressDeadlineSeconds: 15   # a member that takes longer goes back\n";
         Self {
-            explanation:
-                "A bad rollout: no pod of checkout:never-ready-3 ever becomes ready. The first member shows it, goes \
-                          back to checkout:v2 by itself, and no other is touched."
-                    .to_owned(),
+            explanation: "A bad rollout: no pod of checkout:never-ready-3 ever becomes ready. The first member \
+                          shows it, goes back to checkout:v2 by itself, and no other is touched.",
             manifest: manifest(&image, deadline),
             phase: Phase::RolledBack,
             brings: image,
@@ -67,11 +53,9 @@ impl Scenario {
     pub fn lossy() -> Self {
         let image = samples::image("checkout", "v3-e20");
         Self {
-            explanation:
-                "A bad rollout that looks well: all pods of checkout:v3-e20 are ready, but 2 % of its requests \
-                          fail. Prometheus is asked at the end of the first pause, and the member goes back to \
-                          checkout:v2 by itself."
-                    .to_owned(),
+            explanation: "A bad rollout that looks well: all pods of checkout:v3-e20 are ready, but 2 % of its \
+                          requests fail. Prometheus is asked at the end of the first pause, and the member goes \
+                          back to checkout:v2 by itself.",
             manifest: manifest(&image, ""),
             phase: Phase::RolledBack,
             brings: image,
@@ -86,14 +70,14 @@ fn manifest(image: &str, strategy: &str) -> String {
         "apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
 metadata:
-  name: checkout
+  name: {NAME}
 spec:
   clusterSelector:
     matchLabels: {{env: prod}}
   workload:
     kind: Deployment
     namespace: {}
-    name: checkout
+    name: {NAME}
     images: {{app: \"{image}\"}}
   rolloutStrategy:
 {strategy}    canary:
@@ -108,7 +92,6 @@ spec:
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

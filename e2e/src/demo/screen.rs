@@ -1,9 +1,10 @@
 //! The terminal: a picture at the bottom that is redrawn, lines that scroll above it. Without a terminal, lines.
 
 use std::io::{IsTerminal as _, Write as _, stdout};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::view::Colours;
+use crate::lock;
 
 /// The terminal of the demo. Clones share it, so that progress lines and picture don't tear each other.
 #[derive(Clone, Debug)]
@@ -30,7 +31,7 @@ impl Screen {
 
     /// A line that stays.
     pub fn line(&self, text: &str) {
-        let picture = self.picture.lock().unwrap_or_else(PoisonError::into_inner);
+        let picture = lock(&self.picture);
         let text = format!("{}{text}\n{}", erase(picture.len()), draw(&picture));
         print(&text);
     }
@@ -43,14 +44,14 @@ impl Screen {
             }
             return;
         }
-        let mut old = self.picture.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut old = lock(&self.picture);
         print(&format!("{}{}", erase(old.len()), draw(picture)));
         *old = picture.to_vec();
     }
 
     /// Leaves the last picture where it is.
     pub fn finish(&self) {
-        self.picture.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.picture).clear();
     }
 }
 

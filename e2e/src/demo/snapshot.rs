@@ -1,13 +1,13 @@
 //! One look at a rollout and at the members' own API servers.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::Result;
 use crds::{ClusterScopeRollout, GateStatus, Phase, WorkloadKind, millis_from_time};
 use kube::{Api, Client};
 use tokio::time::timeout;
 
-use super::scenario::Scenario;
+use super::scenario::{NAME, Scenario};
 use crate::cluster_client::{WorkloadView, workload};
 use crate::playground::{Playground, samples};
 
@@ -34,7 +34,6 @@ pub(super) struct Waiting {
 /// Everything that is shown.
 #[derive(Clone, Debug)]
 pub(super) struct Snapshot {
-    pub(super) name: String,
     pub(super) elapsed: Duration,
     pub(super) phase: String,
     pub(super) step: String,
@@ -46,15 +45,11 @@ pub(super) struct Snapshot {
     /// Image that the rollout brings.
     pub(super) image: String,
     pub(super) rows: Vec<Row>,
-    over: bool,
+    /// True when the rollout has ended.
+    pub(super) is_over: bool,
 }
 
 impl Snapshot {
-    /// The rollout has ended.
-    pub(super) fn is_over(&self) -> bool {
-        self.over
-    }
-
     /// True when the rollout ended as it should, by the hub's word and by that of every member.
     pub(super) fn is_finished_as(&self, scenario: &Scenario) -> bool {
         let runs =
@@ -84,14 +79,13 @@ impl Observer {
 
     pub(super) async fn look(&self, elapsed: Duration) -> Snapshot {
         let rows = futures::future::join_all(self.members.iter().map(|(name, client)| self.row(name, client)));
-        let (rollout, rows) = tokio::join!(timeout(LOOK_DEADLINE, self.rollouts.get(&self.scenario.name)), rows);
+        let (rollout, rows) = tokio::join!(timeout(LOOK_DEADLINE, self.rollouts.get(NAME)), rows);
         let rollout = rollout.ok().and_then(Result::ok);
         let known = rollout.is_some();
         let generation = rollout.as_ref().and_then(|rollout| rollout.metadata.generation);
         let status = rollout.and_then(|rollout| rollout.status).unwrap_or_default();
         let phase = status.phase.map_or(if known { "Pending" } else { "hub does not answer" }, Phase::as_str);
         Snapshot {
-            name: self.scenario.name.clone(),
             elapsed,
             phase: phase.to_owned(),
             step: status.step_summary,
@@ -106,12 +100,12 @@ impl Observer {
             gate: status.gate,
             image: self.scenario.brings.clone(),
             rows,
-            over: known && status.phase.is_some_and(ends) && Some(status.observed_generation) == generation,
+            is_over: known && status.phase.is_some_and(ends) && Some(status.observed_generation) == generation,
         }
     }
 
     async fn row(&self, name: &str, client: &Client) -> Row {
-        let read = workload(client, WorkloadKind::Deployment, samples::NAMESPACE, &self.scenario.workload, "app");
+        let read = workload(client, WorkloadKind::Deployment, samples::NAMESPACE, NAME, "app");
         let workload = timeout(LOOK_DEADLINE, read).await.ok().and_then(Result::ok);
         Row { member: name.to_owned(), workload }
     }
@@ -123,8 +117,7 @@ fn ends(phase: Phase) -> bool {
 }
 
 fn seconds_left(until_millis: i64) -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let left = until_millis - i64::try_from(now).unwrap_or(i64::MAX);
+    let left = until_millis - jiff::Timestamp::now().as_millisecond();
     // Rounded up: "0 s left" while still waiting looks stuck.
     left.max(0).div_euclid(1000) + i64::from(left.max(0) % 1000 > 0)
 }
@@ -142,7 +135,6 @@ pub(super) fn example() -> Snapshot {
         total: 3,
     };
     Snapshot {
-        name: "checkout".to_owned(),
         elapsed: Duration::from_secs(7),
         phase: "Verifying".to_owned(),
         step: "1/3".to_owned(),
@@ -156,6 +148,6 @@ pub(super) fn example() -> Snapshot {
             Row { member: "member-1".to_owned(), workload: Some(view("v2")) },
             Row { member: "member-2".to_owned(), workload: Some(view("v1")) },
         ],
-        over: false,
+        is_over: false,
     }
 }

@@ -1,6 +1,6 @@
 //! Turns snapshots into text: a table that is redrawn, and lines for when something changed.
 
-use super::scenario::Scenario;
+use super::scenario::{NAME, Scenario};
 use super::snapshot::{Row, Snapshot};
 use crate::progress::human;
 
@@ -105,8 +105,7 @@ fn headline(snapshot: &Snapshot, colours: Colours) -> String {
     let phase = colours.paint(colour, &snapshot.phase);
     let step = if snapshot.step.is_empty() { "–" } else { &snapshot.step };
     format!(
-        "rollout {}  {phase}  step {step}  weight {} %  {}/{} members healthy  {}",
-        snapshot.name,
+        "rollout {NAME}  {phase}  step {step}  weight {} %  {}/{} members healthy  {}",
         snapshot.weight,
         snapshot.healthy,
         snapshot.total,
@@ -146,7 +145,6 @@ fn short(image: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::snapshot::example;
     use super::*;
 

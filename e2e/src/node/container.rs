@@ -1,11 +1,11 @@
 //! The command that starts a container, kept as far apart from this machine as the system allows.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use tokio::sync::OnceCell;
 
-use super::files::{self, Mount};
+use super::files::{self, Mount, entrypoint};
 use crate::process::{Launch, Process, tail};
 use crate::progress::Progress;
 
@@ -83,10 +83,4 @@ impl Container<'_> {
         let authorities = format!("/{}", release::image::AUTHORITIES);
         launch.arg(program).args([&name, "--", &format!("/{name}")]).env("SSL_CERT_FILE", &authorities)
     }
-}
-
-/// The name and the path of an unpacked image's program, which is named as the image.
-pub(super) fn entrypoint(image: &Path) -> (String, PathBuf) {
-    let name = image.file_name().unwrap_or_default();
-    (name.to_string_lossy().into_owned(), image.join(name))
 }

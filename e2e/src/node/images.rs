@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 use release::image::Image;
 
 use super::Images;
-use crate::playground::OwnPrograms;
+use crate::programs::OwnPrograms;
 
 /// The registry in which the charts look for images unless a value says otherwise.
 const REGISTRY: &str = "registry.example.com";
@@ -21,7 +21,7 @@ const TAG: &str = env!("CARGO_PKG_VERSION");
 pub const NEXT_TAG: &str = "next";
 
 /// The images of controller and agent, by the names that the charts have, and with [`NEXT_TAG`].
-pub async fn of(programs: &OwnPrograms) -> Result<Images> {
+pub(super) async fn of(programs: &OwnPrograms) -> Result<Images> {
     let mut images = BTreeMap::new();
     for (name, program) in [("global-controller", &programs.controller), ("cluster-agent", &programs.agent)] {
         let program = program.clone();

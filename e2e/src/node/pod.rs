@@ -1,7 +1,7 @@
 //! The life of one pod: started, probed, started again when it ends, ended when it is deleted.
 
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -14,11 +14,13 @@ use serde_json::{Value, json};
 
 use super::container::{Container, IMAGE_USER};
 use super::environment::{expand, variables};
-use super::files::{self, KUBECONFIG, Mount, RENEW_TOKEN_AFTER};
+use super::files::{self, KUBECONFIG, Mount};
 use super::probes::Probes;
 use super::surroundings::{Surroundings, address_of};
 use super::translation::Translation;
+use super::volumes::{self, RENEW_TOKEN_AFTER};
 use super::{Cluster, Slot};
+use crate::lock;
 use crate::part::{Part, Ready};
 use crate::process::Process;
 
@@ -168,12 +170,12 @@ impl PodLife {
             std::fs::remove_dir_all(&self.dir)?;
         }
         files::make_root(image, root)?;
-        let mounts = files::mounts(cluster, pod, &self.dir).await?;
+        let mounts = volumes::mounts(cluster, pod, &self.dir).await?;
         let translation = Translation { cluster, surroundings, address: &self.address, root, mounts: &mounts };
         let arguments = container.args.iter().flatten().map(|argument| expand(argument, &variables));
         let arguments = translation.arguments(arguments.collect())?;
-        files::write_volumes(pod, &translation).await?;
-        files::write_account(pod, &translation).await?;
+        volumes::write_volumes(pod, &translation).await?;
+        volumes::write_account(pod, &translation).await?;
         surroundings.write_hosts(root)?;
 
         let security = pod.spec.as_ref().and_then(|spec| spec.security_context.clone()).unwrap_or_default();
@@ -199,12 +201,12 @@ impl PodLife {
         surroundings.write_hosts(root)?;
         let translation = Translation { cluster: &self.cluster, surroundings, address: &self.address, root, mounts };
         if token_at.elapsed() >= RENEW_TOKEN_AFTER {
-            files::write_account(pod, &translation).await?;
+            volumes::write_account(pod, &translation).await?;
             *token_at = Instant::now();
         }
         if written_at.elapsed() >= REFRESH_EVERY {
             *written_at = Instant::now();
-            files::write_volumes(pod, &translation).await?;
+            volumes::write_volumes(pod, &translation).await?;
         }
         Ok(())
     }
@@ -285,7 +287,7 @@ impl PodLife {
 
     /// True once it is this pod's turn to go; the next one's teardown begins then.
     fn is_torn_down(&self, since: Instant) -> bool {
-        let mut last_gone = self.cluster.last_gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_gone = lock(&self.cluster.last_gone);
         let is_over = since.max(*last_gone).elapsed() >= TEARDOWN;
         if is_over {
             *last_gone = Instant::now();

@@ -4,7 +4,7 @@
 //! whoever stops or kills a part wants to see the fleet without it, and a test must notice a crash.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -12,6 +12,7 @@ use anyhow::Result;
 use super::surroundings::address_of;
 use crate::control_plane::ControlPlane;
 use crate::harness::wait_for;
+use crate::lock;
 use crate::part::{Part, Ready};
 
 /// The port of probes and metrics in all pods of the charts.
@@ -62,7 +63,7 @@ impl Slot {
 
     /// The name of the present pod.
     pub fn pod(&self) -> Option<String> {
-        self.tenant().as_ref().map(|tenant| tenant.name.clone())
+        lock(&self.tenant).as_ref().map(|tenant| tenant.name.clone())
     }
 
     /// The place on this machine of a file that the pod has from its image, a `ConfigMap` or a Secret.
@@ -73,7 +74,7 @@ impl Slot {
     /// Waits until a pod runs in this slot and is ready.
     pub async fn await_ready(&self) -> Result<()> {
         wait_for(&format!("the pod of {} to start", self.part.name()), POD_DEADLINE, || async {
-            Ok(match self.tenant().as_ref() {
+            Ok(match lock(&self.tenant).as_ref() {
                 Some(Tenant { obstacle: None, .. }) => Ok(()),
                 Some(Tenant { obstacle: Some(obstacle), name }) => Err(format!("{name} waits: {obstacle}")),
                 None => Err(format!("no pod {}… is on a node; `kubectl get events -A` says why", self.prefix)),
@@ -85,7 +86,7 @@ impl Slot {
 
     /// Gives the slot to this pod if it is free and meant for it; true then.
     pub(super) fn take(&self, pod: &str) -> bool {
-        let mut tenant = self.tenant();
+        let mut tenant = lock(&self.tenant);
         let fits = tenant.is_none() && pod.starts_with(&self.prefix);
         if fits {
             *tenant = Some(Tenant { name: pod.to_owned(), obstacle: Some("it is new".to_owned()) });
@@ -94,16 +95,12 @@ impl Slot {
     }
 
     pub(super) fn set_obstacle(&self, obstacle: Option<String>) {
-        if let Some(tenant) = self.tenant().as_mut() {
+        if let Some(tenant) = lock(&self.tenant).as_mut() {
             tenant.obstacle = obstacle;
         }
     }
 
     pub(super) fn release(&self) {
-        *self.tenant() = None;
-    }
-
-    fn tenant(&self) -> MutexGuard<'_, Option<Tenant>> {
-        self.tenant.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.tenant) = None;
     }
 }

@@ -1,8 +1,6 @@
 //! The part of a kubelet that forwards ports and runs the commands of `kubectl exec`. kwok has one, which wants to know the pods beforehand.
 
-use std::os::unix::fs::PermissionsExt as _;
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use serde_json::json;
 
 use super::Cluster;
@@ -13,6 +11,7 @@ use crate::control_plane::{ControlPlane, STAGES};
 use crate::ports::Port;
 use crate::process::{Launch, Process};
 use crate::progress::Progress;
+use crate::{disk, objects};
 
 /// The namespace, the beginning of their name, and the port of the pods that people reach.
 const PODS: (&str, &str, u16) = ("rollout-system", "global-controller", 8080);
@@ -48,18 +47,13 @@ impl StreamingServer {
                 "metadata": forward["metadata"],
                 "spec": {"execs": [{"local": {"workDir": dir.join(&name)}}]},
             });
-            for object in [forward, exec] {
-                text.push_str("---\n");
-                text.push_str(&crds::yaml::to_string(&object)?);
-            }
+            text.push_str(&objects::text(&[forward, exec])?);
         }
         // kwok runs a command on this machine, in the pod's folder. What it finds on its PATH leads into the container.
-        let program = dir.join(name);
-        std::fs::write(&program, format!("#!/bin/sh\nexec sh {ENTER} \"$@\"\n"))?;
-        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755))?;
+        disk::write_script(&dir.join(name), &format!("#!/bin/sh\nexec sh {ENTER} \"$@\"\n"))?;
         let path = format!("{}:{}", dir.display(), std::env::var("PATH").unwrap_or_default());
         let file = dir.join("forwards.yaml");
-        std::fs::write(&file, text).with_context(|| format!("failed to write \"{}\"", file.display()))?;
+        disk::write(&file, text)?;
         let launch = Launch::new(assets.path(Program::Kwok)).arg("--kubeconfig").arg(plane.kubeconfig());
         let launch = launch.env("PATH", &path).arg("--config").arg(&file).args([
             // It looks after no node: there is none with this label.

@@ -4,22 +4,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::Api;
-use kube::api::PostParams;
 use serde_json::Value;
 use tokio::process::Command;
 
 use crate::assets::{Assets, Program};
 use crate::control_plane::ControlPlane;
 use crate::kubeconfig::{self, User};
-use crate::repository;
+use crate::{cluster_client, repository};
 
 /// The namespace into which the charts install.
-pub(super) const NAMESPACE: &str = "rollout-system";
+pub(crate) const NAMESPACE: &str = "rollout-system";
 /// Life of a token: longer than anyone plays.
-const TOKEN_LIFE: Duration = Duration::from_hours(10);
+const TOKEN_SECONDS: i64 = 10 * 3_600;
 /// Deadline of one `helm template`.
 const HELM_DEADLINE: Duration = Duration::from_mins(1);
 /// The service account of the agent's chart.
@@ -28,14 +26,7 @@ const ACCOUNT: &str = "cluster-agent";
 /// Writes a kubeconfig with a fresh token of the agent's service account.
 pub(super) async fn write_agents_kubeconfig(plane: &ControlPlane, path: &Path) -> Result<()> {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client().await?, NAMESPACE);
-    let seconds = i64::try_from(TOKEN_LIFE.as_secs()).context("a token can't live that long")?;
-    let request = TokenRequest {
-        spec: Some(TokenRequestSpec { expiration_seconds: Some(seconds), ..TokenRequestSpec::default() }),
-        ..TokenRequest::default()
-    };
-    let answer = accounts.create_token_request(ACCOUNT, &PostParams::default(), &request).await;
-    let answer = answer.with_context(|| format!("failed to get a token for {ACCOUNT}"))?;
-    let token = answer.status.and_then(|status| status.token).context("the API server answered without a token")?;
+    let token = cluster_client::token(&accounts, ACCOUNT, TOKEN_SECONDS, None).await?;
     kubeconfig::write(path, plane.name(), plane.server(), &User::Token(token))
 }
 

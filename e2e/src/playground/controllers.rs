@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::charts::NAMESPACE;
 use crate::control_plane::ControlPlane;
+use crate::disk;
 use crate::harness::wait_for;
 use crate::node::Slot;
 
@@ -45,8 +46,7 @@ impl Controller {
     }
 
     fn configuration(&self) -> Result<String> {
-        let file = self.slot.file(CONFIGURATION.1).join(CONFIGURATION.0);
-        std::fs::read_to_string(&file).with_context(|| format!("failed to read \"{}\"", file.display()))
+        disk::read(&self.slot.file(CONFIGURATION.1).join(CONFIGURATION.0))
     }
 }
 

@@ -17,6 +17,7 @@ use kube::api::PostParams;
 use reqwest::Client;
 use serde::Serialize;
 use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::controllers::Controller;
 use super::traffic::Traffic;
@@ -137,7 +138,7 @@ impl Fake {
             ..AgentInfo::default()
         };
         let beats = tokio::spawn(beat(self.client.clone(), self.hub.clone(), self.name.clone()));
-        let _ended_with_us = AbortOnDrop(beats);
+        let _ended_with_us = AbortOnDropHandle::new(beats);
         loop {
             let register = Register { member: self.name.clone(), info: info.clone() };
             let Err(error) = async {
@@ -249,14 +250,6 @@ impl Fake {
         if let Some(traffic) = &self.traffic {
             traffic.serve(&self.name, BTreeMap::from([(WORKLOAD.0.to_owned(), vec![tag.to_owned(); PODS])]));
         }
-    }
-}
-
-struct AbortOnDrop(JoinHandle<()>);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

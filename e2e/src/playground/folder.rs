@@ -1,10 +1,11 @@
 //! The playground's folder: whose it is, and what lies where.
 
-use std::fs::{self, File, OpenOptions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+
+use crate::disk;
 
 /// Files and folders that an earlier playground may have left. Nothing else in its folder is ever removed.
 const OURS: [&str; 13] = [
@@ -35,14 +36,13 @@ pub(super) struct Folder {
 impl Folder {
     /// Takes the folder, and clears what an earlier playground left there.
     pub(super) fn take(dir: &Path) -> Result<Self> {
-        fs::create_dir_all(dir).with_context(|| format!("failed to create \"{}\"", dir.display()))?;
+        disk::create_folder(dir)?;
         let path = dir.canonicalize().with_context(|| format!("failed to find \"{}\"", dir.display()))?;
         let known = path.join(LOCK).exists();
         if let Some(name) = OURS.iter().find(|name| !known && path.join(name).exists()) {
             bail!("\"{}\" has a \"{name}\" that no playground made: choose another folder", path.display());
         }
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK));
-        let lock = file.with_context(|| format!("failed to open \"{LOCK}\" in \"{}\"", path.display()))?;
+        let lock = disk::lock_file(&path.join(LOCK))?;
         if lock.try_lock().is_err() {
             bail!("\"{}\" is in use by another playground: stop that one or choose another folder", path.display());
         }
@@ -50,8 +50,7 @@ impl Folder {
             remove(&path.join(name))?;
         }
         let folder = Self { path, _lock: lock };
-        let logs = folder.logs();
-        fs::create_dir_all(&logs).with_context(|| format!("failed to create \"{}\"", logs.display()))?;
+        disk::create_folder(&folder.logs())?;
         Ok(folder)
     }
 
@@ -87,10 +86,7 @@ impl Folder {
         let text = format!(
             "#!/bin/sh\nexport KUBECONFIG='{kubeconfig}' PATH='{plugins}:{programs}':\"$PATH\"\nexec '{kubectl}' \"$@\"\n"
         );
-        let path = self.path.join("kubectl");
-        fs::write(&path, text).with_context(|| format!("failed to write \"{}\"", path.display()))?;
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755))
-            .with_context(|| format!("failed to make \"{}\" a program", path.display()))
+        disk::write_script(&self.path.join("kubectl"), &text)
     }
 
     pub(super) fn state(&self) -> PathBuf {
@@ -118,7 +114,6 @@ fn remove(path: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use crds::{
     Connection, ConnectionType, HOSTS_NAMESPACE, KUBECONFIG_KEY, KUBECONFIG_LABEL, KubeconfigSecret, KubeconfigSource,
 };
@@ -11,10 +11,11 @@ use serde_json::json;
 
 use super::controllers::{Controller, agents_urls};
 use super::folder::Folder;
-use super::manifests::secret;
 use super::options::Options;
 use crate::control_plane::ControlPlane;
+use crate::disk;
 use crate::node::Slot;
+use crate::objects::secret;
 use crate::part::{Part, Ready};
 use crate::ports::Port;
 use crate::process::Launch;
@@ -38,7 +39,7 @@ impl FolderHost {
         agent: &Path,
     ) -> Result<Self> {
         let (port, dir) = (Port::take()?, folder.kubeconfigs());
-        std::fs::create_dir_all(&dir).with_context(|| format!("failed to create \"{}\"", dir.display()))?;
+        disk::create_folder(&dir)?;
         let operations = format!("127.0.0.1:{}", port.number());
         let launch = Launch::new(agent)
             .args(["hosted", "--hub", &agents_urls(controllers).join(","), "--operations", &operations])
@@ -60,7 +61,7 @@ pub(super) fn slots(hub: &ControlPlane, options: &Options, logs: &Path) -> Vec<A
 
 /// Gives the hosts the kubeconfig of a member, and returns the connection that names it.
 pub(super) async fn hand_over(hub: &ControlPlane, member: &str, path: &Path) -> Result<Connection> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("failed to read \"{}\"", path.display()))?;
+    let text = disk::read(path)?;
     let name = format!("{member}-kubeconfig");
     let mut secret = secret(HOSTS_NAMESPACE, &name, &json!({KUBECONFIG_KEY: text}));
     secret["metadata"]["labels"] = json!({KUBECONFIG_LABEL: "true"});

@@ -14,12 +14,13 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use super::charts::{self, NAMESPACE};
-use super::manifests::{self, Manifests};
+use super::manifests::Manifests;
 use super::{Care, Fleet, JOIN_DEADLINE, Member, hosts, is_reachable, samples};
 use crate::cluster_client::workload;
 use crate::control_plane::ControlPlane;
 use crate::harness::wait_for;
 use crate::node::{Runner, Setup, Slot};
+use crate::objects;
 use crate::pki::Authority;
 
 /// Name of the hub as a member, unless the controllers' configuration says otherwise.
@@ -70,7 +71,7 @@ impl<'a> Installation<'a> {
         hub.start().await?;
         let slots = controllers.iter().map(|controller| &controller.slot).chain(hosts);
         let runner = self.runner(hub, slots.cloned().collect()).await?;
-        hub.kubectl().set_up(&manifests::text(&self.manifests.hub().await?)?).await?;
+        hub.kubectl().set_up(&objects::text(&self.manifests.hub().await?)?).await?;
         progress.line("hub: cluster is up, the chart is applied");
         try_join_all(controllers.iter().map(|controller| controller.slot.await_ready())).await?;
         hub.kubectl().await_resources(&["clusterscoperollouts,memberclusters,rolloutactions"]).await?;
@@ -109,7 +110,7 @@ impl<'a> Installation<'a> {
             None => self.of_members.get_or_try_init(render).await?,
         };
         let runs = |object: &Value| object["kind"] == "DaemonSet" || object["kind"] == "Service";
-        let chart = manifests::text(objects.iter().filter(|object| has_agent || !runs(object)))?;
+        let chart = objects::text(objects.iter().filter(|object| has_agent || !runs(object)))?;
         let applied = plane.kubectl().set_up(&format!("{chart}---\n{more}")).await;
         applied.with_context(|| format!("failed to fill {}", plane.name()))?;
         charts::write_agents_kubeconfig(plane, kubeconfig).await
@@ -142,7 +143,7 @@ impl<'a> Installation<'a> {
             objects.push(object(HUB, hosts::hand_over(hub, HUB, &kubeconfig).await?));
         }
         if !objects.is_empty() {
-            hub.kubectl().set_up(&manifests::text(&objects)?).await?;
+            hub.kubectl().set_up(&objects::text(&objects)?).await?;
         }
         Ok(objects.len())
     }

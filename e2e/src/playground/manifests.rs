@@ -1,7 +1,7 @@
 //! The objects that a playground installs: the two charts with its values, and the few changes that no value makes.
 
 use anyhow::{Context as _, Result};
-use crds::HOSTS_NAMESPACE;
+use crds::{GateMode, HOSTS_NAMESPACE};
 use serde_json::{Value, json};
 
 use super::Fleet;
@@ -9,6 +9,7 @@ use super::charts::{self, NAMESPACE};
 use super::controllers::{NAME_IN_CHART, STATEFUL_SET, agents_urls};
 use super::options::Options;
 use crate::assets::Assets;
+use crate::objects::{namespace, secret};
 use crate::pki::{Authority, HOST_ORGANIZATION, MEMBER_ORGANIZATION, REPLICA_ORGANIZATION};
 
 /// Seconds after which alerts are repeated: often, since a test waits for that.
@@ -103,7 +104,7 @@ impl Manifests<'_> {
         values["inventory"] = options.inventory_value();
         values["people"] = json!({"login": if options.login { "Always" } else { "Exposed" }});
         values["operations"] = json!({"login": false});
-        values["gates"] = json!({"whenUnconfigured": options.gates});
+        values["gates"] = json!({"whenUnconfigured": GateMode::TimerOnly});
         values["alerts"] = json!({
             "alertmanagers": alertmanagers,
             "resendSeconds": RESEND_SECONDS,
@@ -156,18 +157,4 @@ impl Manifests<'_> {
 fn requests(more: &str) -> String {
     let labels = r#"cluster="{{cluster}}",namespace="{{namespace}}",workload="{{workload}}""#;
     format!("sum(increase(http_requests_total{{{labels}{more}}}[{{{{window}}}}]))")
-}
-
-fn namespace(name: &str, is_restricted: bool) -> Value {
-    let labels = if is_restricted { json!({"pod-security.kubernetes.io/enforce": "restricted"}) } else { json!({}) };
-    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
-}
-
-pub(super) fn secret(namespace: &str, name: &str, texts: &Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": namespace, "name": name}, "stringData": texts})
-}
-
-/// The objects as one text of YAML.
-pub(super) fn text<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Result<String> {
-    objects.into_iter().map(|object| Ok(format!("---\n{}", crds::yaml::to_string(object)?))).collect()
 }

@@ -1,18 +1,14 @@
 //! Prometheus and what it scrapes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use kube::Client;
-use tokio::task::JoinHandle;
 
 use super::folder::Folder;
 use super::traffic::Traffic;
 use crate::assets::Assets;
 use crate::harness::wait_for;
-use crate::progress::Progress;
 use crate::prometheus::{Prometheus, Setup};
 
 /// Time that the first scrape may take: one comes each second.
@@ -34,17 +30,6 @@ impl Metrics {
         let setup = Setup { dir: &dir, logs: &folder.logs(), targets: &targets, web: None };
         let prometheus = Prometheus::prepare(assets, &setup)?;
         Ok(Self { prometheus, traffic })
-    }
-
-    /// Starts the simulator; it runs until the tasks are aborted.
-    pub(super) async fn start_traffic(
-        &self,
-        members: BTreeMap<String, Client>,
-        progress: &Progress,
-    ) -> Result<Vec<JoinHandle<()>>> {
-        let tasks = self.traffic.start(members, progress).await?;
-        progress.line(format!("traffic is simulated, see {}", self.traffic.url()));
-        Ok(tasks)
     }
 
     /// Waits until Prometheus has seen the counters of somebody.

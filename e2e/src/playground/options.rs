@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
-use crds::{GateMode, is_dns_label};
+use crds::is_dns_label;
 use serde_json::json;
 
 use crate::assets::Program;
@@ -42,8 +42,6 @@ pub struct Options {
     pub alertmanagers: usize,
     /// Webhooks that each of them tells.
     pub alert_webhooks: Vec<String>,
-    /// The controllers' verdict at the end of a pause without a metric source.
-    pub gates: GateMode,
     /// Address of a collector that controllers, agents and API servers send traces to, as `127.0.0.1:4317`.
     pub collector: Option<String>,
     /// Lets a file make the leader die, or set a replica's clock wrong.
@@ -78,7 +76,6 @@ impl Options {
             prometheus: false,
             alertmanagers: 0,
             alert_webhooks: Vec::new(),
-            gates: GateMode::TimerOnly,
             collector: None,
             faults: false,
             issuer: false,
@@ -87,12 +84,6 @@ impl Options {
             cluster_manifests: json!([]),
             login: false,
         }
-    }
-
-    /// Asks people for a token before the dashboard shows them anything.
-    #[must_use]
-    pub fn with_login(self) -> Self {
-        Self { login: true, ..self }
     }
 
     /// Sets the names of the members.
@@ -116,12 +107,6 @@ impl Options {
         self
     }
 
-    /// Makes the hub a member of its own fleet, too.
-    #[must_use]
-    pub fn with_hub_member(self) -> Self {
-        Self { hub_member: true, ..self }
-    }
-
     /// Starts these clusters without telling the hub of them.
     #[must_use]
     pub fn with_apart(mut self, names: &[&str]) -> Self {
@@ -134,12 +119,6 @@ impl Options {
     pub fn with_inventory(mut self, name: &str, namespace: &str) -> Self {
         self.inventories.push((name.to_owned(), namespace.to_owned()));
         self
-    }
-
-    /// Adds a host that watches a folder of kubeconfigs.
-    #[must_use]
-    pub fn with_kubeconfigs(self) -> Self {
-        Self { kubeconfigs: true, ..self }
     }
 
     /// Number of hosts that share members.
@@ -161,42 +140,11 @@ impl Options {
         self
     }
 
-    /// Has controllers, agents and API servers send traces to the collector at this address.
-    #[must_use]
-    pub fn with_collector(self, address: &str) -> Self {
-        Self { collector: Some(address.to_owned()), ..self }
-    }
-
-    /// Lets a file make the leader die, or set a replica's clock wrong.
-    #[must_use]
-    pub fn with_faults(self) -> Self {
-        Self { faults: true, ..self }
-    }
-
-    /// Has an authority of the playground make the certificates, as cert-manager would.
-    #[must_use]
-    pub fn with_issuer(self) -> Self {
-        Self { issuer: true, ..self }
-    }
-
-    /// Runs the pods as on a system that allows no better isolation than this.
-    #[must_use]
-    pub fn with_isolation(self, isolation: Isolation) -> Self {
-        Self { isolation, ..self }
-    }
-
     /// Lets rollouts apply objects of these kinds in a namespace of each member; `rules` is what the
     /// agent's chart takes, for example `[{"apiGroups": ["apps"], "resources": ["deployments"]}]`.
     #[must_use]
     pub fn with_manifests(mut self, namespace: &str, rules: serde_json::Value) -> Self {
         self.manifests.push((namespace.to_owned(), rules));
-        self
-    }
-
-    /// Lets rollouts apply objects of these kinds wherever they are.
-    #[must_use]
-    pub fn with_cluster_manifests(mut self, rules: serde_json::Value) -> Self {
-        self.cluster_manifests = rules;
         self
     }
 

@@ -1,6 +1,5 @@
 //! `state.json`: where everything is, for people and programs.
 
-use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
@@ -8,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Fleet;
 use crate::control_plane::ControlPlane;
+use crate::disk;
 
 /// The contents of `state.json`. A part that is not there, or is stopped, is null.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,10 +102,7 @@ impl Fleet {
     /// Writes `state.json`: whole, or not at all.
     pub(super) async fn write_state(&self) -> Result<()> {
         let _turn = self.writing.lock().await;
-        let path = self.folder.state();
-        let unfinished = path.with_extension("json.unfinished");
         let text = serde_json::to_string_pretty(&self.state()).context("failed to write the state as JSON")?;
-        fs::write(&unfinished, text + "\n").with_context(|| format!("failed to write \"{}\"", unfinished.display()))?;
-        fs::rename(&unfinished, &path).with_context(|| format!("failed to put \"{}\" in place", path.display()))
+        disk::replace(&self.folder.state(), text + "\n")
     }
 }

@@ -11,7 +11,7 @@ mod rules;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -27,6 +27,7 @@ pub use rules::{EVERYBODY, Rule};
 
 use crate::ports::Port;
 use crate::progress::Progress;
+use crate::{disk, lock};
 use counters::Counters;
 use pods::Pods;
 
@@ -63,11 +64,8 @@ impl Traffic {
 
     /// Replaces the rules; whole, so that the simulator never reads half of them.
     pub(super) fn write_rules(&self, rules: &Rules) -> Result<()> {
-        let unfinished = self.file.with_extension("json.unfinished");
         let text = serde_json::to_string_pretty(rules).context("failed to write rules as JSON")?;
-        std::fs::write(&unfinished, text).with_context(|| format!("failed to write \"{}\"", unfinished.display()))?;
-        std::fs::rename(&unfinished, &self.file)
-            .with_context(|| format!("failed to put \"{}\" in place", self.file.display()))
+        disk::replace(&self.file, text)
     }
 
     /// From now on a member that nobody looks at has these ready pods.
@@ -89,6 +87,7 @@ impl Traffic {
         let mut tasks: Vec<_> = looks.collect();
         tasks.push(tokio::spawn(count(Arc::clone(&shared), self.file.clone(), progress.clone())));
         tasks.push(tokio::spawn(serve(shared, listener)));
+        progress.line(format!("traffic is simulated, see {}", self.url()));
         Ok(tasks)
     }
 }
@@ -134,9 +133,4 @@ async fn serve(shared: Arc<Shared>, listener: TcpListener) {
     };
     // It ends only when it is aborted: axum goes on after failed accepts.
     let _ = axum::serve(listener, Router::new().route("/metrics", get(metrics))).await;
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic elsewhere may have left a count half done, and these are no real requests.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,22 +1,16 @@
 //! The actions of people on a run, through the kubectl plugin and the API server's own rules: approve, abort, retry.
 
-use crate::common;
-use std::path::Path;
-
 use crate::common::story::decisions;
 use crate::common::{
-    PATIENCE, V1, V2, V3, apply, checkouts, meddle, members_with, rollout, until, until_described, until_image,
-    until_phase, until_rolled_out, until_waiting, up,
+    EAST, V1, V2, V3, WEST, apply, assert_fails, checkouts, controllers, down, eventually, kubectl, meddle,
+    members_with, rollout, until_described, until_image, until_phase, until_rolled_out, until_run, until_waiting, up,
 };
 use crds::{ActionOutcome, Phase, RolloutAction, RolloutHistory, RunOutcome};
-use e2e::harness::{CHECKOUT, TestFolder, wait_for};
-use e2e::kubectl::Output;
+use e2e::harness::{CHECKOUT, TestFolder};
 use e2e::playground::{Options, Playground};
 use kube::Api;
 use kube::api::ListParams;
 
-const EAST: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
 const ROLLOUT: &str = "checkout";
 
 /// Alice may approve, abort and retry the rollout; Bob may edit it and create actions, and holds none of the verbs.
@@ -73,7 +67,7 @@ async fn semantics_44_people_approve_abort_and_retry_a_run_as_far_as_they_may() 
     an_abort_takes_each_member_back_to_its_own_image(&playground).await;
     a_retry_after_the_repair_succeeds(&playground).await;
     semantics_06_and_48_undo_goes_back_to_what_the_history_tells(&playground).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 async fn semantics_09_a_step_waits_for_a_person(playground: &Playground) {
@@ -96,33 +90,33 @@ async fn semantics_09_a_step_waits_for_a_person(playground: &Playground) {
 
 async fn who_may_not_is_refused(playground: &Playground) {
     let bob = playground.plugin().run(&["--as", "bob", "approve", ROLLOUT]).await.unwrap();
-    assert_said(
+    assert_fails(
         &bob,
         &["bob", "may not approve rollout", "verb approve in group rollout.example.com on namespaces shop"],
     );
     let output = playground.plugin().run(&["--as", "bob", "abort", ROLLOUT, "--why", "no"]).await.unwrap();
-    assert_said(&output, &["bob", "may not abort rollout"]);
+    assert_fails(&output, &["bob", "may not abort rollout"]);
     // Alice's name doesn't help him, and neither does his own under her rights.
     let forged = action(playground, "alice").await;
     let output = playground.kubectl().run_with_input(&["--as", "bob", "create", "-f", "-"], &forged).await.unwrap();
-    assert_said(&output, &["spec.who is \"alice\", but you are \"bob\""]);
+    assert_fails(&output, &["spec.who is \"alice\", but you are \"bob\""]);
     let output = playground
         .kubectl()
         .run_with_input(&["--as", "alice", "create", "-f", "-"], &action(playground, "bob").await)
         .await
         .unwrap();
-    assert_said(&output, &["spec.who is \"bob\", but you are \"alice\""]);
+    assert_fails(&output, &["spec.who is \"bob\", but you are \"alice\""]);
     // Nor can he take the approval away, or move it to where nobody waits.
     for steps in ["[{setWeight: 50, pause: 1}]", "[{setWeight: 90, pause: 1, approval: Required}]"] {
         let patch = format!("spec: {{rolloutStrategy: {{canary: {{steps: {steps}}}}}}}");
         let arguments = ["--as", "bob", "patch", "csro", ROLLOUT, "--type", "merge", "--patch", &patch];
         let output = playground.kubectl().run(&arguments).await.unwrap();
-        assert_said(&output, &["bob", "may not take approval from a step"]);
+        assert_fails(&output, &["bob", "may not take approval from a step"]);
     }
     // Nor bring the image to one member after the other, each in the place of the one that waits.
     let patch = format!("spec: {{targetClusters: [{WEST}]}}");
     let arguments = ["--as", "bob", "patch", "csro", ROLLOUT, "--type", "merge", "--patch", &patch];
-    assert_said(&playground.kubectl().run(&arguments).await.unwrap(), &["bob", "may not change the members"]);
+    assert_fails(&playground.kubectl().run(&arguments).await.unwrap(), &["bob", "may not change the members"]);
     let patch = "spec: {rolloutStrategy: {maxConcurrency: 2}}";
     playground
         .kubectl()
@@ -150,13 +144,13 @@ spec: {{rollout: {{name: {ROLLOUT}, uid: {uid}}}, run: 1, step: 1, revision: '{r
 
 async fn who_may_approves(playground: &Playground) {
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--step", "2"]).await.unwrap();
-    assert_said(&other, &["step 2 was meant, but run 1 is at step 1"]);
+    assert_fails(&other, &["step 2 was meant, but run 1 is at step 1"]);
     let said = playground.plugin().ok(&["--as", "alice", "approve", ROLLOUT, "--step", "1"]).await.unwrap();
     assert_eq!(said, "approve of checkout, run 1, step 1: done: step 1 goes on\n");
     until_waiting(playground, ROLLOUT, "Soak").await;
     assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
     let late = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
-    assert_said(&late, &["refused", "step 2 of run 1 has no approval: Required"]);
+    assert_fails(&late, &["refused", "step 2 of run 1 has no approval: Required"]);
     until_described(playground, ROLLOUT, &["Approved", "run 1: step 1 approved by alice"]).await;
 }
 
@@ -172,19 +166,18 @@ async fn an_abort_takes_each_member_back_to_its_own_image(playground: &Playgroun
     assert!(!playground.plugin().run(&["wait", ROLLOUT]).await.unwrap().success, "it was taken back");
     until_described(playground, ROLLOUT, &["aborted by alice (orders are lost)", "kubectl clusterrollout retry"]).await;
     let again = playground.plugin().run(&["--as", "alice", "abort", ROLLOUT, "--why", "again"]).await.unwrap();
-    assert_said(&again, &["refused", "was rolled back"]);
+    assert_fails(&again, &["refused", "was rolled back"]);
 }
 
 /// On the first member no pod finds a node, so the retry fails; with the node back the next one succeeds.
 async fn a_retry_after_the_repair_succeeds(playground: &Playground) {
     apply(playground, &manifest(V2, 1)).await;
-    let member = playground.member(EAST).unwrap().kubectl();
+    let member = kubectl(playground, EAST);
     let nodes = member.ok(&["get", "nodes", "-o", "name"]).await.unwrap();
     let nodes: Vec<&str> = nodes.lines().collect();
     member.ok(&[&["cordon"], nodes.as_slice()].concat()).await.unwrap();
     retry(playground, "the database is larger").await;
-    until(playground, ROLLOUT, "to go back again", |status| status.run == 2 && status.phase == Some(Phase::RolledBack))
-        .await;
+    until_run(playground, ROLLOUT, 2, Phase::RolledBack).await;
     member.ok(&[&["uncordon"], nodes.as_slice()].concat()).await.unwrap();
     retry(playground, "the nodes are back").await;
     until_waiting(playground, ROLLOUT, "Approval").await;
@@ -200,9 +193,8 @@ async fn a_retry_after_the_repair_succeeds(playground: &Playground) {
 /// While another payload waits for approval, the accepted one is asked for again: by default, then by name.
 async fn semantics_06_and_48_undo_goes_back_to_what_the_history_tells(playground: &Playground) {
     apply(playground, &manifest(V3, 1)).await;
-    until(playground, ROLLOUT, "to wait in run 4", |status| status.run == 4 && status.phase == Some(Phase::Holding))
-        .await;
-    let (_, url) = playground.controllers().into_iter().next().unwrap();
+    until_run(playground, ROLLOUT, 4, Phase::Holding).await;
+    let url = controllers::url(playground);
     let plugin = |arguments: &[&str]| -> Vec<String> {
         let mut all = vec!["--as", "alice"];
         all.extend(arguments);
@@ -210,13 +202,12 @@ async fn semantics_06_and_48_undo_goes_back_to_what_the_history_tells(playground
         all.into_iter().map(str::to_owned).collect()
     };
     let nowhere = playground.plugin().run(&plugin(&["undo", ROLLOUT, "--to-revision", "zzzz"])).await.unwrap();
-    assert_said(&nowhere, &["no revision \"zzzz\" is known of checkout"]);
+    assert_fails(&nowhere, &["no revision \"zzzz\" is known of checkout"]);
     let said = playground.plugin().ok(&plugin(&["undo", ROLLOUT])).await.unwrap();
     assert!(said.starts_with("checkout: its specification has the payload of revision "), "{said}");
     let again = playground.plugin().run(&plugin(&["undo", ROLLOUT])).await.unwrap();
-    assert_said(&again, &["there is nothing to undo to"]);
-    until(playground, ROLLOUT, "to wait in run 5", |status| status.run == 5 && status.phase == Some(Phase::Holding))
-        .await;
+    assert_fails(&again, &["there is nothing to undo to"]);
+    until_run(playground, ROLLOUT, 5, Phase::Holding).await;
     let told = playground.plugin().ok(&plugin(&["history", ROLLOUT, "-o", "json"])).await.unwrap();
     let history: RolloutHistory = serde_json::from_str(&told).unwrap();
     let outcomes: Vec<_> = history.runs.iter().map(|past| past.outcome).collect();
@@ -228,8 +219,7 @@ async fn semantics_06_and_48_undo_goes_back_to_what_the_history_tells(playground
     assert!(table.contains("aborted by alice") && table.contains("under way"), "{table}");
     let superseded = history.runs[3].revision.to_string();
     playground.plugin().ok(&plugin(&["undo", ROLLOUT, "--to-revision", &superseded[..8]])).await.unwrap();
-    until(playground, ROLLOUT, "to wait in run 6", |status| status.run == 6 && status.phase == Some(Phase::Holding))
-        .await;
+    until_run(playground, ROLLOUT, 6, Phase::Holding).await;
 }
 
 async fn retry(playground: &Playground, why: &str) {
@@ -240,40 +230,37 @@ async fn retry(playground: &Playground, why: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_44_a_leader_that_dies_over_an_action_leaves_it_to_the_next_and_it_is_applied_once() {
     let folder = TestFolder::new("actions-leader").unwrap();
-    let options = Options::new(folder.path().join("playground"), 2, 3).named(&[EAST, WEST]).with_faults();
-    let playground = up(options).await;
-    let fault = playground.fault_file();
+    let options = Options::new(folder.path().join("playground"), 2, 3).named(&[EAST, WEST]);
+    let playground = up(Options { faults: true, ..options }).await;
     apply(&playground, &manifest(V2, 3600)).await;
     until_waiting(&playground, ROLLOUT, "Approval").await;
     // It is decided and not committed.
-    the_leader_dies(&playground, &fault, "decide", &["approve", ROLLOUT]).await;
+    the_leader_dies(&playground, "decide", &["approve", ROLLOUT]).await;
     until_waiting(&playground, ROLLOUT, "Soak").await;
     assert_eq!(told(&playground, "Approved").await, 1);
     assert_eq!(told(&playground, "ApprovalRequired").await, 1);
     // It is committed, and the hub was not told.
-    the_leader_dies(&playground, &fault, "publish", &["abort", ROLLOUT, "--why", "a test"]).await;
+    the_leader_dies(&playground, "publish", &["abort", ROLLOUT, "--why", "a test"]).await;
     until_phase(&playground, ROLLOUT, Phase::RolledBack).await;
     assert_eq!(told(&playground, "Aborted").await, 1);
-    let settled = wait_for("both actions to have an outcome", PATIENCE, || async {
+    eventually("both actions to have an outcome", || async {
         let all = actions(&playground).await;
         let outcomes: Vec<_> = all.iter().map(|action| action.status.clone().unwrap_or_default().outcome).collect();
         Ok(if outcomes == [ActionOutcome::Applied; 2] { Ok(()) } else { Err(format!("{outcomes:?}")) })
-    });
-    settled.await.unwrap();
+    })
+    .await;
     let images: Vec<_> = checkouts(&playground).await.into_iter().map(|(_, image, _)| image).collect();
     assert_eq!(images, [V1, V1]);
-    common::down(playground).await;
+    down(playground).await;
 }
 
 /// The leader dies at that stage of taking the action up, which is the next thing that happens.
-async fn the_leader_dies(playground: &Playground, fault: &Path, stage: &str, action: &[&str]) {
-    let leader = playground.leader().await.unwrap().id.unwrap();
-    let unfinished = fault.with_extension("unfinished");
-    std::fs::write(&unfinished, stage).unwrap();
-    std::fs::rename(unfinished, fault).unwrap();
+async fn the_leader_dies(playground: &Playground, stage: &str, action: &[&str]) {
+    let leader = controllers::leader(playground).await;
+    controllers::arm_fault(playground, stage);
     let said = playground.plugin().ok(&[action, &["--wait", "120"]].concat()).await.unwrap();
     assert!(said.contains("done"), "{said}");
-    assert!(!fault.exists(), "nobody died at {stage}");
+    assert!(!playground.fault_file().exists(), "nobody died at {stage}");
     assert_eq!(playground.pid(&leader).unwrap(), None, "{leader} died");
     playground.start_part(&leader).await.unwrap();
 }
@@ -288,11 +275,4 @@ async fn told(playground: &Playground, reason: &str) -> usize {
 async fn actions(playground: &Playground) -> Vec<RolloutAction> {
     let api: Api<RolloutAction> = Api::all(playground.hub().client().await.unwrap());
     api.list(&ListParams::default()).await.unwrap().items
-}
-
-fn assert_said(output: &Output, words: &[&str]) {
-    assert!(!output.success, "it was done: {}", output.stdout);
-    for word in words {
-        assert!(output.stderr.contains(word), "no \"{word}\" in: {}", output.stderr);
-    }
 }

@@ -1,7 +1,9 @@
 //! Alerts as gates: a real Alertmanager tells the controllers, by its webhook.
 
-use crate::common;
-use crate::common::{V2, V3, apply, checkouts, members_with, rollout, until_described, until_phase, until_waiting, up};
+use crate::common::{
+    CANARY, V2, V3, apply, assert_says, assert_there_and_back, checkouts, down, members_with, rollout, until_described,
+    until_phase, until_waiting, up,
+};
 use crds::Phase;
 use e2e::alertmanager::Alertmanager;
 use e2e::harness::TestFolder;
@@ -10,7 +12,6 @@ use e2e::playground::{Options, Playground};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
-const CANARY: &str = "prod-us-east";
 const MEMBERS: [&str; 2] = [CANARY, "prod-us-west"];
 
 fn checkout(image: &str, pause: u32) -> String {
@@ -41,15 +42,14 @@ async fn watch(alertmanager: &Alertmanager) {
 async fn semantics_27_and_29_an_alert_that_fires_takes_the_fleet_back_and_a_silent_watchdog_holds() {
     let folder = TestFolder::new("alert-gates").unwrap();
     // The isolation has no part in this test: it is tried here, which saves a fleet.
-    let options =
-        Options::new(folder.path(), 2, 3).named(&MEMBERS).with_alertmanagers(1, &[]).with_isolation(Isolation::Machine);
-    let playground = up(options).await;
+    let options = Options::new(folder.path(), 2, 3).named(&MEMBERS).with_alertmanagers(1, &[]);
+    let playground = up(Options { isolation: Isolation::Machine, ..options }).await;
     let alertmanager = &playground.alertmanagers()[0];
     nobody_without_the_token_tells_anything(&playground).await;
     without_a_watchdog_it_holds(&playground, alertmanager).await;
     an_alert_takes_the_canary_back(&playground, alertmanager).await;
     an_alertmanager_that_is_away_is_no_good_news(&playground, alertmanager).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 async fn nobody_without_the_token_tells_anything(playground: &Playground) {
@@ -74,10 +74,7 @@ async fn without_a_watchdog_it_holds(playground: &Playground, alertmanager: &Ale
     let held = until_waiting(playground, "checkout", "GateNoData").await;
     assert_eq!((held.phase, held.step, held.counts.assigned), (Some(Phase::Holding), 1, 1));
     let message = held.waiting_on.unwrap().message;
-    assert!(
-        message.contains("alert Watchdog was not told for 30 s, so others may fire unheard: prod-us-east"),
-        "{message}"
-    );
+    assert_says(&message, &["alert Watchdog was not told for 30 s, so others may fire unheard: prod-us-east"]);
     watch(alertmanager).await;
     let done = until_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (2, 0));
@@ -92,10 +89,7 @@ async fn an_alert_takes_the_canary_back(playground: &Playground, alertmanager: &
     fire(alertmanager, "Errors", Some(CANARY), SignedDuration::from_hours(1)).await;
     let status = until_phase(playground, "checkout", Phase::RolledBack).await;
     assert_eq!((status.counts.returned, status.counts.not_started), (1, 1));
-    for ((member, old_image, old), (_, image, new)) in before.iter().zip(&checkouts(playground).await) {
-        let changes = if member == CANARY { 2 } else { 0 };
-        assert_eq!((image, *new), (old_image, old + changes), "{member}");
-    }
+    assert_there_and_back(playground, &before, CANARY).await;
     until_described(playground, "checkout", &["RollbackStarted", "1 alert fires: Errors on prod-us-east"]).await;
 }
 

@@ -1,17 +1,16 @@
 //! Alerts on real Alertmanagers, which tell a real webhook: each fact is told once, whoever leads.
 
-use crate::common;
-use std::path::Path;
-
 use crate::common::receiver::Receiver;
 use crate::common::story::Story;
-use crate::common::{PATIENCE, V2, apply, checkouts, rollout, until, until_phase, up};
+use crate::common::{
+    CANARY, V2, apply, assert_there_and_back, checkouts, controllers, down, eventually, rollout, until_phase,
+    until_run, up,
+};
 use crds::Phase;
 use e2e::alertmanager::{ActiveAlert, Alertmanager};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 
-const CANARY: &str = "prod-us-east";
 const MEMBERS: [&str; 2] = [CANARY, "prod-us-west"];
 /// Two in a hundred of its requests fail.
 const LOSSY: &str = "registry.example.com/checkout:v3-e20";
@@ -29,38 +28,34 @@ async fn semantics_29_the_leader_killed_between_a_failing_measurement_and_the_ro
     let options = Options::new(folder.path().join("playground"), 2, 3)
         .named(&MEMBERS)
         .with_prometheus()
-        .with_alertmanagers(2, &[receiver.alerts()])
-        .with_faults();
-    let playground = up(options).await;
-    let fault = playground.fault_file();
+        .with_alertmanagers(2, &[receiver.alerts()]);
+    let playground = up(Options { faults: true, ..options }).await;
     let [first, second] = playground.alertmanagers() else { panic!("there are two Alertmanagers") };
-    a_failed_gate_is_told_once(&playground, &receiver, &fault).await;
+    a_failed_gate_is_told_once(&playground, &receiver).await;
     one_that_was_away_is_told_when_it_is_back(&playground, &receiver, second).await;
     what_lasts_is_repeated_by_the_next_leader(&playground, &receiver, first).await;
-    what_is_over_is_told_by_the_next_leader(&playground, &receiver, &fault).await;
+    what_is_over_is_told_by_the_next_leader(&playground, &receiver).await;
     a_person_who_is_waited_for_is_told(&playground, &receiver, first).await;
     silent_members_are_told(&playground, &receiver, first).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 /// The second Alertmanager is away meanwhile.
-async fn a_failed_gate_is_told_once(playground: &Playground, receiver: &Receiver, fault: &Path) {
+async fn a_failed_gate_is_told_once(playground: &Playground, receiver: &Receiver) {
     let first = playground.alertmanagers()[0].url();
     playground.stop_part("alertmanager-2").await.unwrap();
     let before = checkouts(playground).await;
     apply(playground, &checkout(LOSSY, "steps: [{setWeight: 10, pause: 15}]")).await;
     until_phase(playground, "checkout", Phase::Verifying).await;
     // While all passes nothing is decided, so the next decision is to take the canary back.
-    kill_leader_at(playground, "decide", fault).await;
+    controllers::arm_fault(playground, "decide");
+    await_death(playground).await;
     let status = until_phase(playground, "checkout", Phase::RolledBack).await;
     assert_eq!((status.run, status.counts.returned), (1, 1));
     let story = Story::of(playground, "checkout", 1).await.unwrap();
     let started = story.reasons.iter().filter(|reason| *reason == "RollbackStarted").count();
     assert_eq!(started, 1, "{:?}", story.reasons);
-    for ((member, old_image, old), (_, image, new)) in before.iter().zip(&checkouts(playground).await) {
-        let changes = if member == CANARY { 2 } else { 0 };
-        assert_eq!((image, *new), (old_image, old + changes), "{member}");
-    }
+    assert_there_and_back(playground, &before, CANARY).await;
     let told = receiver.until(first, "firing", ("RolloutRolledBack", 1)).await;
     assert_eq!((told.labels["severity"].as_str(), told.labels["hub"].as_str()), ("warning", "playground"));
     let summary = "rollout checkout: Deployment shop/checkout is as it was before";
@@ -73,7 +68,7 @@ async fn one_that_was_away_is_told_when_it_is_back(
     receiver: &Receiver,
     second: &Alertmanager,
 ) {
-    let leader = playground.leader().await.unwrap().id.unwrap();
+    let leader = controllers::leader(playground).await;
     let metrics = playground.metrics(&leader).await.unwrap();
     let away = format!("rollout_controller_alertmanager_up{{alertmanager=\"{}\"}} 0", second.url());
     assert!(metrics.contains(&away), "{metrics}");
@@ -83,15 +78,14 @@ async fn one_that_was_away_is_told_when_it_is_back(
 
 async fn what_lasts_is_repeated_by_the_next_leader(playground: &Playground, receiver: &Receiver, first: &Alertmanager) {
     let before = only(first, "RolloutRolledBack").await.unwrap();
-    let leader = playground.leader().await.unwrap().id.unwrap();
+    let leader = controllers::leader(playground).await;
     playground.kill_part(&leader).await.unwrap();
     let told = only(first, "RolloutRolledBack").await.unwrap().updated_at;
-    wait_for("another leader to repeat the alert", PATIENCE, || async {
+    eventually("another leader to repeat the alert", || async {
         let found = only(first, "RolloutRolledBack").await?;
         Ok(if found.updated_at > told { Ok(()) } else { Err(format!("{found:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     playground.start_part(&leader).await.unwrap();
     let after = only(first, "RolloutRolledBack").await.unwrap();
     assert_eq!((after.fingerprint, after.starts_at), (before.fingerprint, before.starts_at));
@@ -102,10 +96,10 @@ async fn what_lasts_is_repeated_by_the_next_leader(playground: &Playground, rece
 }
 
 /// The leader dies between the decision that ends them and the first who is told.
-async fn what_is_over_is_told_by_the_next_leader(playground: &Playground, receiver: &Receiver, fault: &Path) {
-    arm(fault, "tell");
+async fn what_is_over_is_told_by_the_next_leader(playground: &Playground, receiver: &Receiver) {
+    controllers::arm_fault(playground, "tell");
     apply(playground, &checkout(V2, "steps: [{setWeight: 10, pause: 15}]")).await;
-    await_death(playground, fault).await;
+    await_death(playground).await;
     until_phase(playground, "checkout", Phase::Succeeded).await;
     for one in playground.alertmanagers() {
         receiver.until(one.url(), "resolved", ("RolloutRolledBack", 1)).await;
@@ -125,8 +119,7 @@ async fn a_person_who_is_waited_for_is_told(playground: &Playground, receiver: &
     assert_eq!((waiting.labels["step"].as_str(), waiting.labels["severity"].as_str()), ("1", "info"));
     playground.plugin().ok(&["approve", "checkout", "--step", "1"]).await.unwrap();
     receiver.until(first.url(), "resolved", ("RolloutApprovalWaiting", 3)).await;
-    until(playground, "checkout", "to end run 3", |status| status.run == 3 && status.phase == Some(Phase::Succeeded))
-        .await;
+    until_run(playground, "checkout", 3, Phase::Succeeded).await;
 }
 
 async fn silent_members_are_told(playground: &Playground, receiver: &Receiver, first: &Alertmanager) {
@@ -140,29 +133,18 @@ async fn silent_members_are_told(playground: &Playground, receiver: &Receiver, f
     until_none(first).await;
 }
 
-fn arm(fault: &Path, stage: &str) {
-    // In one rename, or a passage might read half of it.
-    let unfinished = fault.with_extension("unfinished");
-    std::fs::write(&unfinished, stage).unwrap();
-    std::fs::rename(unfinished, fault).unwrap();
-}
-
-async fn kill_leader_at(playground: &Playground, stage: &str, fault: &Path) {
-    arm(fault, stage);
-    await_death(playground, fault).await;
-}
-
 /// Waits until one has died of the fault, and brings it back.
-async fn await_death(playground: &Playground, fault: &Path) {
-    let ids: Vec<String> = playground.controllers().into_iter().map(|(id, _)| id).collect();
-    let dead = wait_for("the leader to die", PATIENCE, || async {
+async fn await_death(playground: &Playground) {
+    let ids = controllers::ids(playground);
+    let fault = playground.fault_file();
+    let dead = eventually("the leader to die", || async {
         let mut gone = Vec::new();
         for id in &ids {
             gone.extend(playground.pid(id)?.is_none().then(|| id.clone()));
         }
         Ok(if fault.exists() { Err("armed".to_owned()) } else { gone.pop().ok_or_else(|| "all live".to_owned()) })
     });
-    playground.start_part(&dead.await.unwrap()).await.unwrap();
+    playground.start_part(&dead.await).await.unwrap();
 }
 
 /// The alert of this name, which it has once.
@@ -175,10 +157,9 @@ async fn only(alertmanager: &Alertmanager, name: &str) -> anyhow::Result<ActiveA
 }
 
 async fn until_none(alertmanager: &Alertmanager) {
-    wait_for("no alert to be left", PATIENCE, || async {
+    eventually("no alert to be left", || async {
         let left = alertmanager.alerts().await?;
         Ok(if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
 }

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::common::{Cluster, cluster};
+use crate::common::{Cluster, assert_fails, assert_says, cluster};
 use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::kubectl::Output;
@@ -115,7 +115,7 @@ async fn a_member_names_a_secret_and_brings_no_kubeconfig() {
         ("endpoint: 'file:///etc/passwd'}}}", "spec.connection.endpoint: Invalid value"),
     ] {
         let output = hub.kubectl().apply(&format!("{member}{more}")).await.unwrap();
-        assert!(!output.success && output.stderr.contains(words), "{output:?}");
+        assert_fails(&output, &[words]);
     }
 }
 
@@ -157,9 +157,7 @@ spec: {{rollout: {{name: good, uid: u}}, run: 1, step: 1, revision: r, action: {
     let output = hub.kubectl().apply(&action("Abort", ", why: orders fail")).await.unwrap();
     assert_refused("another action", &output, &["spec", "immutable"]);
     let table = hub.kubectl().ok(&["get", "ra"]).await.unwrap();
-    for column in ["NAME", "ROLLOUT", "ACTION", "RUN", "STEP", "WHO", "OUTCOME", "AGE"] {
-        assert!(table.lines().next().unwrap().contains(column), "no column {column}:\n{table}");
-    }
+    assert_says(table.lines().next().unwrap(), &["NAME", "ROLLOUT", "ACTION", "RUN", "STEP", "WHO", "OUTCOME", "AGE"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,9 +170,7 @@ async fn semantics_03_the_source_fragment_is_accepted_with_and_without_a_workloa
     // A workload can be given later.
     assert_accepted(&kubectl.apply(&(FRAGMENT.to_owned() + WORKLOAD)).await.unwrap());
     let table = kubectl.ok(&["get", "csro"]).await.unwrap();
-    for column in ["NAME", "PHASE", "STEP", "WEIGHT", "HEALTHY", "WAITING", "AGE"] {
-        assert!(table.lines().next().unwrap().contains(column), "no column {column}:\n{table}");
-    }
+    assert_says(table.lines().next().unwrap(), &["NAME", "PHASE", "STEP", "WEIGHT", "HEALTHY", "WAITING", "AGE"]);
     let defaults = kubectl.ok(&["get", "csro", "fragment", "-o", "jsonpath={.spec.rolloutStrategy}"]).await.unwrap();
     assert!(defaults.contains(r#""maxConcurrency":"10%""#), "{defaults}");
     assert!(defaults.contains(r#""progressDeadlineSeconds":600"#), "{defaults}");
@@ -184,9 +180,7 @@ async fn semantics_03_the_source_fragment_is_accepted_with_and_without_a_workloa
 async fn kubectl_explain_tells_what_each_field_means() {
     let hub = shared_hub().await;
     let steps = explain(&hub, "csro.spec.rolloutStrategy.canary.steps").await;
-    for words in ["setWeight", "Percent of the members", "pause", "Whole seconds", "-required-"] {
-        assert!(steps.contains(words), "no \"{words}\" in:\n{steps}");
-    }
+    assert_says(&steps, &["setWeight", "Percent of the members", "pause", "Whole seconds", "-required-"]);
     // Every field is documented, not only every type.
     for resource in ["csro", "mc", "ra"] {
         for part in ["spec", "status"] {

@@ -7,14 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crds::{Enrol, Renew};
-use e2e::assets::{Assets, Program};
 use e2e::node::images::NEXT_TAG;
 use e2e::playground::charts;
-use e2e::progress::Progress;
 use mutual_tls::{Identity, Role, client, new_key, request};
 
 use crate::common::installed::{Installed, MEMBERS, Newcomer, SYSTEM, answer, credentials};
-use crate::common::{V1, V2, V3};
+use crate::common::{V1, V2, V3, assert_says, assets};
 
 /// Members that only renew their certificates, played by the test.
 const PLAYED: usize = 30;
@@ -27,7 +25,7 @@ const LIVES: &str = "certificateSeconds: 20\n      authoritySeconds: 160";
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_renewals_two_new_authorities_and_an_upgrade_disturb_no_rollout() {
     let fleet = Installed::empty("certificates", &MEMBERS).await;
-    let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
+    let assets = assets().await;
     let chart = charts::template(
         &assets,
         "rollout-hub",
@@ -90,10 +88,7 @@ async fn a_host_has_its_certificate_from_the_hub(fleet: &Installed) {
     };
     let stranger = mutual_tls::stranger(newcomer.authorities.as_bytes(), None).unwrap();
     let refused = answer(stranger.post(format!("{}/v1/enrol-host", newcomer.hub)).json(&body)).await.unwrap_err();
-    assert!(
-        refused.contains("no valid one of system:serviceaccount:rollout-members:cluster-agent-hosted"),
-        "{refused}"
-    );
+    assert_says(&refused, &["no valid one of system:serviceaccount:rollout-members:cluster-agent-hosted"]);
 }
 
 /// Replaces one controller after the other while rollouts go on. Each changes each member once.

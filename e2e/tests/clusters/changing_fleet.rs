@@ -4,15 +4,14 @@ use std::time::{Duration, Instant};
 
 use crate::common::story::{Story, decisions, told};
 use crate::common::{
-    PATIENCE, V1, V2, V3, apply, checkouts, down, members_with, rollout, status, until, until_described, until_image,
-    until_phase, until_waiting, up,
+    PATIENCE, V1, V2, V3, V4, apply, assert_there_and_back, checkouts, down, members_with, on, rollout, status, until,
+    until_described, until_image, until_none_left, until_phase, until_waiting, up,
 };
 use crds::{ClusterScopeRolloutStatus, Phase};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::playground::{Options, Playground};
 
 const ROLLOUT: &str = "fleet";
-const V4: &str = "registry.example.com/checkout:v4";
 const BAD: &str = "registry.example.com/checkout:never-ready-1";
 const WORSE: &str = "registry.example.com/checkout:never-ready-2";
 const WORST: &str = "registry.example.com/checkout:never-ready-3";
@@ -175,21 +174,13 @@ async fn a_deletion_in_mid_rollback_waits_for_its_end(playground: &Playground) {
     until_described(playground, ROLLOUT, &["Deletion Timestamp", "while run 6 is rolling back"]).await;
     until_phase(playground, ROLLOUT, Phase::RollingBack).await;
     playground.start_part("member-1/controller-manager").await.unwrap();
-    wait_for("the object to go", PATIENCE, || async {
-        let left = playground.kubectl().ok(&["get", "csro", "-o", "name"]).await?;
-        Ok(if left.trim().is_empty() { Ok(()) } else { Err(left) })
-    })
-    .await
-    .unwrap();
-    for ((member, old_image, old), (_, image, new)) in before.iter().zip(checkouts(playground).await) {
-        let changes = if member == "member-1" { 2 } else { 0 };
-        assert_eq!((&image, new), (old_image, old + changes), "{member}");
-    }
+    until_none_left(&playground.kubectl(), "csro").await;
+    assert_there_and_back(playground, &before, "member-1").await;
 }
 
 async fn semantics_21_a_member_without_the_workload_is_left_out_until_it_has_it(playground: &Playground) {
     let create = ["-n", "shop", "create", "deployment", "extra", "--image=registry.example.com/extra:v1"];
-    playground.member("member-2").unwrap().kubectl().ok(&create).await.unwrap();
+    on(playground, "member-2", &create).await;
     let manifest = "apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
 metadata: {name: extra}
@@ -209,7 +200,7 @@ spec:
     let skipped: Vec<_> = done.clusters.iter().map(|one| (one.name.as_str(), one.state.as_str())).collect();
     assert_eq!(skipped, [("member-1", "Skipped")]);
     until_described(playground, "extra", &["MemberSkipped", "Deployment shop/extra does not exist"]).await;
-    playground.member("member-1").unwrap().kubectl().ok(&create).await.unwrap();
+    on(playground, "member-1", &create).await;
     let joined = |status: &ClusterScopeRolloutStatus| (status.counts.healthy, status.counts.skipped) == (2, 0);
     until(playground, "extra", "to take the first member along", joined).await;
 }

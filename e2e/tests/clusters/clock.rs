@@ -1,11 +1,9 @@
 //! A replica whose clock is off: it gives leadership up, isn't ready, and leads no more until its clock is right.
 
-use crate::common;
-use std::path::Path;
-
-use crate::common::{PATIENCE, V2, apply, members_with, rollout, until_phase, up};
+use crate::common::{V2, apply, controllers, down, eventually, members_with, rollout, until_phase, up};
 use crds::Phase;
-use e2e::harness::{TestFolder, wait_for};
+use e2e::disk;
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 
 const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 1}], soakSeconds: 1}}";
@@ -13,11 +11,11 @@ const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 1}], soakSecond
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_39_a_replica_whose_clock_is_off_does_not_lead() {
     let folder = TestFolder::new("clock").unwrap();
-    let options = Options::new(folder.path().join("playground"), 2, 3).with_faults();
-    let playground = up(options).await;
+    let options = Options::new(folder.path().join("playground"), 2, 3);
+    let playground = up(Options { faults: true, ..options }).await;
     let clock = playground.fault_file().with_extension("clock");
-    let off = leader(&playground).await;
-    write(&clock, &format!("{off} 5000"));
+    let off = controllers::leader(&playground).await;
+    disk::replace(&clock, format!("{off} 5000")).unwrap();
     let second = until_another_leads(&playground, &[&off]).await;
     until_offset(&playground, &off, |millis| (-5_500..=-4_500).contains(&millis)).await;
     apply(&playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, STRATEGY)).await;
@@ -29,40 +27,29 @@ async fn semantics_39_a_replica_whose_clock_is_off_does_not_lead() {
     playground.start_part(&second).await.unwrap();
     std::fs::remove_file(&clock).unwrap();
     until_offset(&playground, &off, |millis| millis.abs() < 500).await;
-    write(&clock, &format!("{third} -5000"));
+    disk::replace(&clock, format!("{third} -5000")).unwrap();
     until_another_leads(&playground, &[&third]).await;
     // `down` asks each controller, and one whose clock is off is never ready.
     std::fs::remove_file(&clock).unwrap();
-    common::down(playground).await;
-}
-
-async fn leader(playground: &Playground) -> String {
-    playground.leader().await.unwrap().id.unwrap()
+    down(playground).await;
 }
 
 async fn until_another_leads(playground: &Playground, others: &[&String]) -> String {
     let what = format!("another than {others:?} to lead");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let leader = playground.leader().await?.id;
         Ok(leader.clone().filter(|id| !others.contains(&id)).ok_or(format!("{leader:?} leads")))
-    });
-    found.await.unwrap()
+    })
+    .await
 }
 
 async fn until_offset(playground: &Playground, id: &str, wanted: impl Fn(i64) -> bool) {
     let what = format!("what {id} says of its clock");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let metrics = playground.metrics(id).await?;
         let line = metrics.lines().find(|line| line.contains("clock_offset_milliseconds") && !line.starts_with('#'));
         let millis = line.and_then(|line| line.rsplit(' ').next()).and_then(|number| number.parse::<i64>().ok());
         Ok(if millis.is_some_and(&wanted) { Ok(()) } else { Err(format!("{line:?}")) })
-    });
-    found.await.unwrap();
-}
-
-/// In one rename, or a replica might read half of it.
-fn write(file: &Path, text: &str) {
-    let unfinished = file.with_extension("unfinished");
-    std::fs::write(&unfinished, text).unwrap();
-    std::fs::rename(unfinished, file).unwrap();
+    })
+    .await;
 }

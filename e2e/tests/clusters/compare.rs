@@ -1,13 +1,13 @@
 //! The control group on a real Prometheus: a revision that makes things a little worse goes back, and trouble that
 //! comes over all members at once holds the run.
 
-use crate::common;
-use crate::common::{V2, apply, checkouts, members_with, rollout, until_described, until_phase, until_waiting, up};
+use crate::common::{
+    CANARY, V2, apply, checkouts, down, members_with, rollout, until_described, until_phase, until_waiting, up,
+};
 use crds::{Phase, Verdict};
 use e2e::harness::TestFolder;
 use e2e::playground::{EVERYBODY, Options, Playground, Rule};
 
-const CANARY: &str = "prod-us-east";
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// 99.55 % of its requests succeed where 99.99 % did before: 0.4 points less, and more than the minimum of 99.5 %.
 const WORSE: &str = "registry.example.com/checkout:v3-e4.5";
@@ -29,7 +29,7 @@ async fn updated_members_are_judged_against_those_that_are_not_updated_yet() {
     playground.shape_traffic(&[(EVERYBODY, USUAL)]).unwrap();
     a_revision_that_makes_things_worse_goes_back_although_it_is_above_the_minimum(&playground).await;
     when_all_members_degrade_at_once_the_run_holds_and_goes_on_by_itself(&playground).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 async fn a_revision_that_makes_things_worse_goes_back_although_it_is_above_the_minimum(playground: &Playground) {

@@ -1,14 +1,12 @@
 //! Two rollouts on one workload: the second waits for the first, says so, and starts when the first is gone.
 
 use crate::common::{
-    PATIENCE, V1, V2, V3, apply, checkouts, down, members_with, rollout, until, until_phase, until_waiting, up,
+    EAST, V1, V2, V3, WEST, apply, checkouts, down, eventually, members_with, rollout, until_phase, until_run,
+    until_waiting, up,
 };
 use crds::Phase;
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::playground::Options;
-
-const EAST: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_07_a_second_rollout_on_the_same_workload_waits_names_the_first_and_follows_it() {
@@ -25,17 +23,15 @@ async fn semantics_07_a_second_rollout_on_the_same_workload_waits_names_the_firs
     let message = waiting.waiting_on.unwrap().message;
     assert!(message.contains("first") && message.contains(EAST), "{message}");
     assert!(!message.contains(WEST), "WEST is free: {message}");
-    wait_for("describe to say so", PATIENCE, || async {
+    eventually("describe to say so", || async {
         let text = playground.kubectl().ok(&["describe", "csro", "second"]).await?;
         let event = text.lines().any(|line| line.contains("Warning") && line.contains("Conflicted"));
         Ok(if event && text.contains("first") { Ok(()) } else { Err(text) })
     })
-    .await
-    .unwrap();
+    .await;
     // What holds a member goes on with it.
     apply(&playground, &rollout("first", &format!("targetClusters: [{EAST}]"), V1, strategy)).await;
-    until(&playground, "first", "to run again", |status| status.run == 2 && status.phase == Some(Phase::Succeeded))
-        .await;
+    until_run(&playground, "first", 2, Phase::Succeeded).await;
     let after = checkouts(&playground).await;
     assert_eq!(after[1], before[1], "WEST was touched by a rollout that has not started");
     assert_eq!(after[0], (EAST.to_owned(), V1.to_owned(), before[0].2 + 1));

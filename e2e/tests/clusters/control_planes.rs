@@ -16,8 +16,6 @@ use kube::Client;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-const KINDS: [(WorkloadKind, &str); 3] =
-    [(WorkloadKind::Deployment, "checkout"), (WorkloadKind::StatefulSet, "ledger"), (WorkloadKind::DaemonSet, "edge")];
 const DEADLINE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,21 +24,21 @@ async fn workloads_of_all_kinds_roll_out_except_with_a_never_ready_image() {
     let cluster = cluster(&folder, "member-1", Role::Member { nodes: 2 }).await;
     cluster.kubectl().apply_server_side(&samples::workloads("v1")).await.unwrap();
     let client = cluster.client().await.unwrap();
-    for (kind, name) in KINDS {
+    for (kind, name) in samples::WORKLOADS {
         rolled_out(&client, kind, name, "v1").await;
     }
     assert_eq!(workload(&client, WorkloadKind::DaemonSet, "shop", "edge", "app").await.unwrap().desired, 2);
 
     set_images(&cluster, "v2").await;
-    for (kind, name) in KINDS {
+    for (kind, name) in samples::WORKLOADS {
         rolled_out(&client, kind, name, "v2").await;
     }
 
     set_images(&cluster, "never-ready-3").await;
-    for (kind, name) in KINDS {
+    for (kind, name) in samples::WORKLOADS {
         new_pod_runs(&client, kind, name).await;
     }
-    for (kind, name) in KINDS {
+    for (kind, name) in samples::WORKLOADS {
         let view = workload(&client, kind, "shop", name, "app").await.unwrap();
         assert!(!view.is_rolled_out(), "{kind} with a never-ready image was rolled out: {view:?}");
         assert!(view.ready < view.total || view.updated < view.desired, "{kind}: {view:?}");
@@ -137,7 +135,7 @@ fn pid_of(child: &Child) -> Pid {
 }
 
 async fn set_images(cluster: &ControlPlane, tag: &str) {
-    for (kind, name) in KINDS {
+    for (kind, name) in samples::WORKLOADS {
         let target = format!("{}/{name}", kind.as_str().to_lowercase());
         let image = format!("app=registry.example.com/{name}:{tag}");
         cluster.kubectl().ok(&["set", "image", "-n", "shop", &target, &image]).await.unwrap();

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use crds::{KUBECONFIG_KEY, KUBECONFIG_LABEL, MemberCluster, Phase};
-use e2e::harness::{TestFolder, wait_for};
-use e2e::playground::{Options, Playground};
+use e2e::harness::TestFolder;
+use e2e::playground::{Options, Playground, is_reachable};
 use e2e::process::resident_kibibytes;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use self::fake_api_servers::FakeApiServers;
-use crate::common::{PATIENCE, V2, V3, apply, down, until_phase, up};
+use crate::common::{V2, V3, apply, down, eventually, rollout, until_phase, up};
 
 const HOSTS: [&str; 2] = ["host-1", "host-2"];
 
@@ -57,12 +57,11 @@ async fn two_hosts_share_members_and_one_takes_over_whatever_hangs() {
 
     let killed = Instant::now();
     playground.kill_part(HOSTS[0]).await.unwrap();
-    wait_for("the other host to hold all Leases", PATIENCE, || async {
+    eventually("the other host to hold all Leases", || async {
         let left = servers.holders().values().filter(|holder| **holder != pods[1]).count();
         Ok(if left == 0 { Ok(()) } else { Err(format!("{left} are left")) })
     })
-    .await
-    .unwrap();
+    .await;
     println!(
         "a host was killed: its {} members were taken over after {:.1} s",
         shares[0],
@@ -97,18 +96,13 @@ async fn join(playground: &Playground, servers: &FakeApiServers, names: &[String
 
 async fn until_reachable(playground: &Playground, names: &[String]) {
     let members: Api<MemberCluster> = Api::all(playground.hub().client().await.unwrap());
-    wait_for("all members to be reachable", PATIENCE, || async {
-        let is_reachable = |member: &MemberCluster| {
-            let conditions = member.status.iter().flat_map(|status| &status.conditions);
-            conditions.into_iter().any(|one| one.type_ == "Reachable" && one.status == "True")
-        };
+    eventually("all members to be reachable", || async {
         let list = members.list(&kube::api::ListParams::default()).await?;
         let there: BTreeSet<String> = list.iter().filter(|one| is_reachable(one)).map(ResourceExt::name_any).collect();
         let missing: Vec<&String> = names.iter().filter(|name| !there.contains(*name)).collect();
         Ok(if missing.is_empty() { Ok(()) } else { Err(format!("{missing:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 /// Rolls an image out over all, of whom so many may be silent, and checks that these have it.
@@ -119,20 +113,9 @@ async fn rolls_out(
     names: &[String],
 ) {
     let begun = Instant::now();
-    let rollout = format!(
-        "apiVersion: rollout.example.com/v1alpha1
-kind: ClusterScopeRollout
-metadata: {{name: crowd}}
-spec:
-  clusterSelector: {{matchLabels: {{env: fake}}}}
-  workload: {{kind: Deployment, namespace: shop, name: checkout, images: {{app: '{image}'}}}}
-  rolloutStrategy:
-    maxConcurrency: \"50%\"
-    maxUnreachable: {silent}
-    canary: {{steps: [{{setWeight: 10}}], soakSeconds: 0}}
-"
-    );
-    apply(playground, &rollout).await;
+    let canary = "{steps: [{setWeight: 10}], soakSeconds: 0}";
+    let strategy = format!("{{maxConcurrency: \"50%\", maxUnreachable: {silent}, canary: {canary}}}");
+    apply(playground, &rollout("crowd", "clusterSelector: {matchLabels: {env: fake}}", image, &strategy)).await;
     until_phase(playground, "crowd", Phase::Succeeded).await;
     let running = servers.images();
     let late: Vec<&String> = names.iter().filter(|name| running[name.as_str()] != image).collect();

@@ -1,23 +1,21 @@
 //! A member that is cut off in mid-wave with a bad image goes back by itself, within its deadline and while all
 //! controllers are away; when they are there again, the run ends as if they had sent it back.
 
-use crate::common::{PATIENCE, V1, apply, checkouts, down, rollout, until_described, until_image, until_phase, up};
+use crate::common::{
+    BAD, CANARY, V1, WEST, apply, assert_there_and_back, assignment, checkouts, down, eventually, rollout,
+    until_described, until_image, until_phase, up,
+};
 use crds::{DeadlineState, Intent, Outcome, Phase, RolloutAssignment};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
-use kube::Api;
-
-const CANARY: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
-const BAD: &str = "registry.example.com/checkout:never-ready-3";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_17_a_member_that_is_cut_off_in_mid_wave_returns_by_itself_and_counts_as_failed_afterwards() {
     let folder = TestFolder::new("cut-off").unwrap();
     // The isolation has no part in this test: it is tried here, which saves a fleet.
-    let options = Options::new(folder.path(), 2, 1).named(&[CANARY, WEST]).with_isolation(Isolation::UserNamespace);
-    let playground = up(options).await;
+    let options = Options::new(folder.path(), 2, 1).named(&[CANARY, WEST]);
+    let playground = up(Options { isolation: Isolation::UserNamespace, ..options }).await;
     let before = checkouts(&playground).await;
     let strategy = "{progressDeadlineSeconds: 15, canary: {steps: [{setWeight: 10}]}}";
     let targets = format!("targetClusters: [{CANARY}, {WEST}]");
@@ -37,23 +35,17 @@ async fn semantics_17_a_member_that_is_cut_off_in_mid_wave_returns_by_itself_and
     let status = until_phase(&playground, "checkout", Phase::RolledBack).await;
     assert_eq!((status.counts.failed, status.counts.returned, status.counts.not_started), (1, 1, 1));
     until_described(&playground, "checkout", &["and has returned by itself"]).await;
-    for ((member, image, old), (_, now, new)) in before.iter().zip(&checkouts(&playground).await) {
-        // There and back again, once, and the other was never touched.
-        let changes = if member == CANARY { 2 } else { 0 };
-        assert_eq!((now, *new), (image, old + changes), "{member}");
-    }
+    assert_there_and_back(&playground, &before, CANARY).await;
     down(playground).await;
 }
 
 async fn until_reverted(playground: &Playground) -> RolloutAssignment {
-    let client = playground.member(CANARY).unwrap().client().await.unwrap();
-    let api: Api<RolloutAssignment> = Api::all(client);
-    let found = wait_for("the agent to return by itself", PATIENCE, || async {
-        let object = api.get("checkout").await?;
+    eventually("the agent to return by itself", || async {
+        let object = assignment(playground, CANARY, "checkout").await?;
         let status = object.status.clone().unwrap_or_default();
         let passed = status.deadline.as_ref().is_some_and(|deadline| deadline.state == DeadlineState::Passed);
         let back = passed && status.outcome == Outcome::Reverted;
         Ok(if back { Ok(object) } else { Err(format!("{status:?}")) })
-    });
-    found.await.unwrap()
+    })
+    .await
 }

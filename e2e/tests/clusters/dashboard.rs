@@ -78,7 +78,7 @@ async fn a_square_follows_every_change_of_its_member(browser: &Browser) {
 #[tokio::test(flavor = "multi_thread")]
 async fn people_log_in_with_what_the_hub_knows_of_them_and_see_the_buttons_that_they_may_press() {
     let folder = TestFolder::new("login").unwrap();
-    let playground = up(Options::new(folder.path(), 1, 1).with_login()).await;
+    let playground = up(Options { login: true, ..Options::new(folder.path(), 1, 1) }).await;
     let kubectl = playground.kubectl();
     kubectl.apply_server_side(accounts::PEOPLE).await.unwrap();
     let strategy = "{canary: {steps: [{setWeight: 100, approval: Required}], soakSeconds: 0}}";

@@ -1,12 +1,10 @@
 //! The charts render objects that a real API server accepts.
 
-use crate::common::cluster;
-use e2e::assets::{Assets, Program};
+use crate::common::{assets, cluster};
 use e2e::bases;
 use e2e::control_plane::Role;
 use e2e::harness::TestFolder;
 use e2e::playground::charts;
-use e2e::progress::Progress;
 
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: rollout-system\n---\n";
 const MEMBER_VALUES: [&str; 6] = [
@@ -21,7 +19,7 @@ const MEMBER_VALUES: [&str; 6] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn every_object_of_both_charts_is_accepted() {
     let folder = TestFolder::new("charts").unwrap();
-    let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
+    let assets = assets().await;
     let cluster = cluster(&folder, "cluster", Role::Hub).await;
     for (chart, values) in [("rollout-hub", &[][..]), ("rollout-member", &MEMBER_VALUES[..])] {
         let manifests = charts::template(&assets, chart, values).await.unwrap();
@@ -36,7 +34,7 @@ async fn every_object_of_both_charts_is_accepted() {
 
 #[tokio::test]
 async fn the_member_chart_says_what_it_must_be_told_when_others_make_the_certificate() {
-    let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
+    let assets = assets().await;
     let values = ["--set", "tls.secretName=mine"];
     let error = charts::template(&assets, "rollout-member", &values).await.unwrap_err().to_string();
     assert!(error.contains("member.name is required with tls.secretName"), "{error}");
@@ -44,7 +42,7 @@ async fn the_member_chart_says_what_it_must_be_told_when_others_make_the_certifi
 
 #[tokio::test]
 async fn the_bases_for_kustomize_say_what_the_charts_say() {
-    let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
+    let assets = assets().await;
     for (file, text) in bases::files(&assets).await.unwrap() {
         let there = std::fs::read_to_string(&file).unwrap_or_default();
         assert!(there == text, "{} is out of date: run make bases", file.display());

@@ -2,18 +2,15 @@
 //! it again and again gets their way, and their name in the story.
 
 use crate::common::{
-    PATIENCE, V1, V2, V3, apply, checkouts, down, meddle, members_with, rollout, until, until_described, until_image,
-    until_phase, until_waiting, up,
+    BAD, CANARY, V1, V2, V3, WEST, apply, assignment, checkouts, down, eventually, kubectl, meddle, members_with, on,
+    rollout, until, until_described, until_image, until_phase, until_run, until_waiting, up,
 };
+use crate::fields::{KUSTOMIZATIONS, define};
 use crds::{Intent, OnDrift, Phase, RolloutAssignment, images_hash};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
-use kube::Api;
 use serde_json::json;
 
-const CANARY: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
-const BAD: &str = "registry.example.com/checkout:never-ready-3";
 /// Never ready either, so that nobody is healthy before the third change.
 const WANTED: &str = "registry.example.com/checkout:never-ready-4";
 
@@ -45,7 +42,7 @@ async fn after_the_success_it_is_repaired(playground: &Playground) {
     until_image(playground, CANARY, V2).await;
     let after = checkouts(playground).await;
     assert_eq!((after[0].2, after[1].2), (before[0].2 + 2, before[1].2), "there and back again, and nobody else");
-    let order = order(playground, CANARY).await.unwrap();
+    let order = assignment(playground, CANARY, "checkout").await.unwrap();
     assert_eq!((order.spec.intent, order.spec.on_drift), (Intent::Apply, OnDrift::Repair));
 }
 
@@ -90,10 +87,7 @@ async fn who_insists_makes_the_member_fail(playground: &Playground) {
         until_noted(playground, CANARY, WANTED).await;
         meddle(playground, CANARY, V3).await;
     }
-    let status = until(playground, "checkout", "to be rolled back the second time", |status| {
-        status.run == 3 && status.phase == Some(Phase::RolledBack)
-    })
-    .await;
+    let status = until_run(playground, "checkout", 3, Phase::RolledBack).await;
     assert_eq!((status.counts.failed, status.counts.returned), (1, 1));
     let who = "kubectl-set has set other images 3 times within 60 minutes";
     until_described(playground, "checkout", &["MemberContended", "was contended before it was healthy", who]).await;
@@ -101,22 +95,6 @@ async fn who_insists_makes_the_member_fail(playground: &Playground) {
     let said = playground.kubectl().ok(&["describe", "csro", "checkout"]).await.unwrap();
     assert!(!said.contains("CatchUpStarted"), "what a person has set is not caught up with: {said}");
 }
-
-/// Flux's Kustomization, as far as the agent reads it.
-const KUSTOMIZATIONS: &str = "
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: kustomizations.kustomize.toolkit.fluxcd.io}
-spec:
-  group: kustomize.toolkit.fluxcd.io
-  names: {kind: Kustomization, listKind: KustomizationList, plural: kustomizations, singular: kustomization}
-  scope: Namespaced
-  versions:
-  - name: v1
-    served: true
-    storage: true
-    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-";
 
 /// Sets the checkout as Flux does: with its marks, and under its name.
 async fn reconcile_as_flux(playground: &Playground, member: &str, image: &str) {
@@ -126,9 +104,8 @@ async fn reconcile_as_flux(playground: &Playground, member: &str, image: &str) {
         "spec": {"template": {"spec": {"containers": [{"name": "app", "image": image}]}}},
     });
     let arguments = ["apply", "--server-side", "--force-conflicts", "--field-manager=kustomize-controller", "-f", "-"];
-    let kubectl = playground.member(member).unwrap().kubectl();
-    let output = kubectl.run_with_input(&arguments, &object.to_string()).await.unwrap();
-    assert!(output.success, "{}", output.stderr);
+    let kubectl = kubectl(playground, member);
+    kubectl.ok_with_input(&arguments, &object.to_string()).await.unwrap();
 }
 
 async fn what_git_brings_back_is_not_fought_for(playground: &Playground) {
@@ -153,53 +130,43 @@ async fn what_git_brings_back_is_not_fought_for(playground: &Playground) {
          spec: {{ignore: {lines}}}}}"
     );
     for member in [WEST, CANARY] {
-        let kubectl = playground.member(member).unwrap().kubectl();
-        kubectl.apply_server_side(KUSTOMIZATIONS).await.unwrap();
-        kubectl.await_resources(&["kustomizations"]).await.unwrap();
+        let kubectl = kubectl(playground, member);
+        define(&kubectl, &[KUSTOMIZATIONS]).await;
         kubectl.apply_server_side(&object).await.unwrap();
     }
     until_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!(members_with(playground, V2).await, [CANARY, WEST]);
 
     // Without them nobody is changed at all.
-    let kubectl = playground.member(CANARY).unwrap().kubectl();
-    kubectl
-        .ok(&[
-            "patch",
-            "kustomization",
-            "-n",
-            "shop",
-            "shop",
-            "--type=json",
-            "-p",
-            r#"[{"op":"remove","path":"/spec/ignore"}]"#,
-        ])
-        .await
-        .unwrap();
+    let remove = r#"[{"op":"remove","path":"/spec/ignore"}]"#;
+    on(playground, CANARY, &["patch", "kustomization", "-n", "shop", "shop", "--type=json", "-p", remove]).await;
     let before = checkouts(playground).await;
     apply(playground, &checkout(V1, 60)).await;
     until_waiting(playground, "checkout", "OwnedByGit").await;
     assert_eq!(checkouts(playground).await, before);
     // A person can take the rollout away all the same: nothing is set for that.
     playground.kubectl().ok(&["delete", "csro", "checkout", "--timeout=60s"]).await.unwrap();
-    wait_for("its assignment to be withdrawn", PATIENCE, || async {
-        Ok(order(playground, CANARY).await.map_or(Ok(()), |left| Err(format!("{left:?}"))))
+    eventually("its assignment to be withdrawn", || async {
+        match assignment(playground, CANARY, "checkout").await {
+            Err(error) if matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 404) => {
+                Ok(Ok(()))
+            }
+            left => Ok(Err(format!("{left:?}"))),
+        }
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 /// Waits until the agent has written down that it has set this image: before that another one is no drift.
 async fn until_noted(playground: &Playground, member: &str, image: &str) {
     let hash = images_hash(&[("app".to_owned(), image.to_owned())].into());
-    wait_for(&format!("{member} to note {image}"), PATIENCE, || async {
-        let RolloutAssignment { spec, status, .. } = order(playground, member).await?;
+    eventually(&format!("{member} to note {image}"), || async {
+        let RolloutAssignment { spec, status, .. } = assignment(playground, member, "checkout").await?;
         let status = status.unwrap_or_default();
         let noted = status.fence == spec.fence && status.applied_hash.as_ref() == Some(&hash);
         Ok(if noted { Ok(()) } else { Err(format!("{status:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 async fn enforce(playground: &Playground, enforce: bool) {
@@ -207,21 +174,16 @@ async fn enforce(playground: &Playground, enforce: bool) {
     playground.kubectl().ok(&["patch", "csro", "checkout", "--type=merge", "-p", &patch]).await.unwrap();
 }
 
-async fn order(playground: &Playground, member: &str) -> anyhow::Result<RolloutAssignment> {
-    let api: Api<RolloutAssignment> = Api::all(playground.member(member)?.client().await?);
-    Ok(api.get("checkout").await?)
-}
-
 /// Waits until the member has such an order and has answered it.
 async fn until_ordered(playground: &Playground, member: &str, intent: Intent, on_drift: OnDrift) {
     let what = format!("{member} to have an order to {} with {on_drift:?}", intent.as_str());
-    let found = wait_for(&what, PATIENCE, || async {
-        let RolloutAssignment { spec, status, .. } = order(playground, member).await?;
+    eventually(&what, || async {
+        let RolloutAssignment { spec, status, .. } = assignment(playground, member, "checkout").await?;
         let answered = status.as_ref().is_some_and(|status| status.fence == spec.fence);
         let is_there = answered && spec.intent == intent && spec.on_drift == on_drift;
         Ok(if is_there { Ok(()) } else { Err(format!("{spec:?}, {status:?}")) })
-    });
-    found.await.unwrap();
+    })
+    .await;
 }
 
 async fn until_drifted(playground: &Playground, member: &str) {

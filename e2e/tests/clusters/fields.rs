@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{PATIENCE, apply, down, rollout_of, until, until_phase, until_waiting, up};
+use crate::common::{
+    CANARY, WEST, apply, down, eventually, kubectl, rollout_of, until, until_phase, until_waiting, up,
+};
 use crds::Phase;
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::kubectl::Kubectl;
 use e2e::playground::{Options, Playground};
 use kube::api::{DynamicObject, Patch, PatchParams};
@@ -17,17 +19,15 @@ use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-const CANARY: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
+/// A kind of another project: its API version, name and plural.
+type Kind = (&'static str, &'static str, &'static str);
 
-/// The definitions, as far as anybody reads them here. Lists are taken as a whole, as in `OpenKruise`'s own.
-const DEFINITIONS: [(&str, &str, &str); 3] = [
-    ("argoproj.io/v1alpha1", "Application", "applications"),
-    ("apps.kruise.io/v1alpha1", "CloneSet", "clonesets"),
-    ("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "kustomizations"),
-];
+pub(crate) const APPLICATIONS: Kind = ("argoproj.io/v1alpha1", "Application", "applications");
+pub(crate) const KUSTOMIZATIONS: Kind = ("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "kustomizations");
+const CLONE_SETS: Kind = ("apps.kruise.io/v1alpha1", "CloneSet", "clonesets");
 
-fn definition((api_version, kind, plural): (&str, &str, &str)) -> String {
+/// A definition, as far as anybody reads it here. Lists are taken as a whole, as in `OpenKruise`'s own.
+fn definition((api_version, kind, plural): Kind) -> String {
     let (group, version) = api_version.split_once('/').unwrap();
     let (list, singular) = (format!("{kind}List"), kind.to_lowercase());
     format!(
@@ -72,20 +72,22 @@ fn revision(tag: &str) -> String {
     rollout("git", &format!("{workload}, set: [{{path: spec.source.targetRevision, value: {tag}}}]"), "")
 }
 
-fn objects(client: Client, (group, kind): (&str, &str)) -> Api<DynamicObject> {
-    Api::namespaced_with(client, "shop", &ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1alpha1", kind)))
+/// The objects of a kind in a namespace.
+pub(crate) fn objects(client: Client, namespace: &str, (api_version, kind, _): Kind) -> Api<DynamicObject> {
+    let (group, version) = api_version.split_once('/').unwrap();
+    Api::namespaced_with(client, namespace, &ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)))
 }
 
-async fn specs(playground: &Playground, kind: (&str, &str), name: &str) -> BTreeMap<String, Value> {
+async fn specs(playground: &Playground, kind: Kind, name: &str) -> BTreeMap<String, Value> {
     let mut all = BTreeMap::new();
     for (member, client) in playground.member_clients().await.unwrap() {
-        all.insert(member, objects(client, kind).get(name).await.unwrap().data["spec"].clone());
+        all.insert(member, objects(client, "shop", kind).get(name).await.unwrap().data["spec"].clone());
     }
     all
 }
 
 async fn revisions(playground: &Playground) -> Vec<String> {
-    let all = specs(playground, ("argoproj.io", "Application"), "checkout").await;
+    let all = specs(playground, APPLICATIONS, "checkout").await;
     all.values().map(|spec| spec["source"]["targetRevision"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -93,7 +95,7 @@ async fn revisions(playground: &Playground) -> Vec<String> {
 pub(crate) async fn compare_as_argo_cd(clients: Vec<Client>, namespace: &str, names: Vec<String>) {
     loop {
         for client in &clients {
-            let api = applications(client.clone(), namespace);
+            let api = objects(client.clone(), namespace, APPLICATIONS);
             for name in &names {
                 let Ok(object) = api.get(name).await else { continue };
                 let source = &object.data["spec"]["source"];
@@ -108,16 +110,10 @@ pub(crate) async fn compare_as_argo_cd(clients: Vec<Client>, namespace: &str, na
     }
 }
 
-/// The applications of Argo CD in a namespace.
-pub(crate) fn applications(client: Client, namespace: &str) -> Api<DynamicObject> {
-    let kind = GroupVersionKind::gvk("argoproj.io", "v1alpha1", "Application");
-    Api::namespaced_with(client, namespace, &ApiResource::from_gvk(&kind))
-}
-
-/// Defines them on a cluster.
-pub(crate) async fn define_applications(kubectl: &Kubectl) {
-    kubectl.apply_server_side(&definition(DEFINITIONS[0])).await.unwrap();
-    kubectl.await_resources(&[DEFINITIONS[0].2]).await.unwrap();
+/// Defines these kinds on a cluster, and waits until they are served.
+pub(crate) async fn define(kubectl: &Kubectl, kinds: &[Kind]) {
+    kubectl.apply_server_side(&kinds.iter().copied().map(definition).collect::<String>()).await.unwrap();
+    kubectl.await_resources(&kinds.iter().map(|(_, _, plural)| *plural).collect::<Vec<_>>()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,9 +123,8 @@ async fn semantics_14_fields_of_other_projects_objects_go_out_and_come_back() {
     let options = Options::new(folder.path(), 2, 1).named(&[CANARY, WEST]).with_manifests("shop", rules);
     let playground = up(options).await;
     for (member, tag) in [(CANARY, "v1"), (WEST, "v0")] {
-        let kubectl = playground.member(member).unwrap().kubectl();
-        kubectl.apply_server_side(&DEFINITIONS.map(definition).concat()).await.unwrap();
-        kubectl.await_resources(&DEFINITIONS.map(|(_, _, plural)| plural)).await.unwrap();
+        let kubectl = kubectl(&playground, member);
+        define(&kubectl, &[APPLICATIONS, CLONE_SETS, KUSTOMIZATIONS]).await;
         let both = json!({"apiVersion": "v1", "kind": "List", "items": [application(tag), clone_set()]});
         kubectl.apply_server_side(&both.to_string()).await.unwrap();
     }
@@ -140,12 +135,11 @@ async fn semantics_14_fields_of_other_projects_objects_go_out_and_come_back() {
 
 async fn an_application_is_waited_for_and_each_goes_back_to_its_own(playground: &Playground) {
     apply(playground, &revision("v2")).await;
-    wait_for("the canary to have the revision", PATIENCE, || async {
+    eventually("the canary to have the revision", || async {
         let all = revisions(playground).await;
         Ok(if all == ["v2", "v0"] { Ok(()) } else { Err(format!("{all:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     // Until Argo CD has looked at it nothing is known, whatever the status of before says.
     let status = until(playground, "git", "to wait for the canary", |status| {
         status.waiting_on.as_ref().is_some_and(|on| on.message.contains("Argo CD has not"))
@@ -176,7 +170,7 @@ async fn git_lets_go_of_a_revision(playground: &Playground) {
                                "metadata": {"name": "apps", "namespace": "shop"}, "spec": {"prune": true}});
     let mark = "{\"metadata\": {\"labels\": {\"kustomize.toolkit.fluxcd.io/name\": \"apps\", \"kustomize.toolkit.fluxcd.io/namespace\": \"shop\"}}}";
     for member in [CANARY, WEST] {
-        let kubectl = playground.member(member).unwrap().kubectl();
+        let kubectl = kubectl(playground, member);
         kubectl.apply_server_side(&kustomization.to_string()).await.unwrap();
         kubectl.ok(&["patch", "application", "-n", "shop", "checkout", "--type=merge", "-p", mark]).await.unwrap();
     }
@@ -187,7 +181,7 @@ async fn git_lets_go_of_a_revision(playground: &Playground) {
     let lines = said.split("spec.ignore: ").nth(1).unwrap().split(" (Flux").next().unwrap();
     let patch = format!("spec: {{ignore: {lines}}}");
     for member in [CANARY, WEST] {
-        let kubectl = playground.member(member).unwrap().kubectl();
+        let kubectl = kubectl(playground, member);
         kubectl.ok(&["patch", "kustomization", "-n", "shop", "apps", "--type=merge", "-p", &patch]).await.unwrap();
     }
     until_phase(playground, "git", Phase::Succeeded).await;
@@ -205,18 +199,17 @@ async fn a_list_that_is_taken_as_a_whole_keeps_its_other_elements(playground: &P
     until_phase(playground, "kruise", Phase::Succeeded).await;
     let mut expected = clone_set()["spec"].clone();
     expected["template"]["spec"]["containers"][1]["image"] = "app:v2".into();
-    for (member, spec) in specs(playground, ("apps.kruise.io", "CloneSet"), "web").await {
+    for (member, spec) in specs(playground, CLONE_SETS, "web").await {
         assert_eq!(spec, expected, "{member}");
     }
 
     // Whoever changes it is noticed, though no label leads from it to the rollout.
-    let kubectl = playground.member(CANARY).unwrap().kubectl();
+    let kubectl = kubectl(playground, CANARY);
     let meddle = r#"[{"op": "replace", "path": "/spec/template/spec/containers/1/image", "value": "app:v7"}]"#;
     kubectl.ok(&["patch", "cloneset", "-n", "shop", "web", "--type=json", "-p", meddle]).await.unwrap();
-    wait_for("the image to be set again", PATIENCE, || async {
-        let all = specs(playground, ("apps.kruise.io", "CloneSet"), "web").await;
+    eventually("the image to be set again", || async {
+        let all = specs(playground, CLONE_SETS, "web").await;
         Ok(if all[CANARY] == expected { Ok(()) } else { Err(all[CANARY].to_string()) })
     })
-    .await
-    .unwrap();
+    .await;
 }

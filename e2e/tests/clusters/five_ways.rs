@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crds::{MemberCluster, Phase};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 use kube::Api;
 use serde_json::{Value, json};
 
 use crate::common::{
-    PATIENCE, V2, apply, checkouts, down, meddle, members_with, rollout, until_phase, until_rolled_out, up,
+    V2, apply, checkouts, down, eventually, meddle, members_with, rollout, until_phase, until_rolled_out, up,
 };
 use e2e::harness::CHECKOUT;
 
@@ -64,9 +64,8 @@ async fn a_rollout_goes_over_members_that_joined_in_five_ways_and_each_returns_t
         .without_webhook(&[STREAM])
         .with_hosted(&[SECRET], 1)
         .with_apart(&[FOLDER, KUBEFED])
-        .with_kubeconfigs()
         .with_inventory("kubefed", NAMESPACE);
-    let playground = up(options).await;
+    let playground = up(Options { kubeconfigs: true, ..options }).await;
     let file = playground.kubeconfigs().join("clusters.yaml");
     std::fs::copy(playground.member_kubeconfig(FOLDER).unwrap(), &file).unwrap();
     join_by_kubefed(&playground).await;
@@ -104,12 +103,12 @@ async fn join_by_kubefed(playground: &Playground) {
 async fn until_condition(playground: &Playground, member: &str, kind: &str, status: &str) -> String {
     let members: Api<MemberCluster> = Api::all(playground.hub().client().await.unwrap());
     let what = format!("{member} to have {kind}={status}");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let conditions = members.get_opt(member).await?.and_then(|member| member.status).unwrap_or_default().conditions;
         let found = conditions.iter().find(|one| one.type_ == kind && one.status == status);
         Ok(found.map(|one| one.message.clone()).ok_or_else(|| format!("{conditions:#?}")))
-    });
-    found.await.unwrap()
+    })
+    .await
 }
 
 /// A bad image reaches all of them and is taken back, each to its own; a good one arrives.

@@ -1,15 +1,13 @@
 //! Metric gates on a real Prometheus that scrapes simulated traffic: who passes, who goes back, and who holds.
 
-use crate::common;
 use crate::common::{
-    V2, apply, checkouts, members_with, rollout, status, until, until_described, until_phase, until_waiting, up,
+    CANARY, V2, apply, assert_fails, assert_says, assert_there_and_back, checkouts, controllers, down, members_with,
+    rollout, status, until, until_described, until_phase, until_waiting, up,
 };
 use crds::{GateStatus, Phase, PlanAnswer, Verdict};
 use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground, Rule};
-use e2e::prometheus;
 
-const CANARY: &str = "prod-us-east";
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// One in a thousand of its requests fails: 99.9 % succeed.
 const GOOD: &str = "registry.example.com/checkout:v2-e1";
@@ -40,7 +38,7 @@ async fn semantics_23_to_29_a_pause_passes_on_evidence_alone() {
     a_prometheus_that_is_away_neither_passes_nor_fails(&playground).await;
     a_leader_that_dies_in_a_pause_takes_no_measurement_with_it(&playground).await;
     a_plan_tells_what_would_be_done_and_how_its_gates_would_have_done(&playground).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 async fn what_cannot_be_measured_is_said_before_anything_is_touched(playground: &Playground) {
@@ -73,8 +71,7 @@ async fn what_cannot_be_measured_is_said_before_anything_is_touched(playground: 
     ];
     for (analysis, words) in refusals {
         let refused = playground.kubectl().apply(&checkout(V2, analysis)).await.unwrap();
-        let told = words.iter().all(|words| refused.stderr.contains(words));
-        assert!(!refused.success && told, "no {words:?} in {}", refused.stderr);
+        assert_fails(&refused, &words);
     }
     assert_eq!(checkouts(playground).await, before);
 }
@@ -95,11 +92,7 @@ async fn a_lossy_image_goes_back_by_itself(playground: &Playground) {
     let status = until_phase(playground, "checkout", Phase::RolledBack).await;
     assert_eq!((status.counts.returned, status.counts.not_started), (1, 2));
     assert_eq!(status.quarantined_revisions, [status.revision.clone().unwrap()]);
-    let after = checkouts(playground).await;
-    for ((member, old_image, old), (_, image, new)) in before.iter().zip(&after) {
-        let changes = if member == CANARY { 2 } else { 0 };
-        assert_eq!((image, *new), (old_image, old + changes), "{member}");
-    }
+    assert_there_and_back(playground, &before, CANARY).await;
     let words =
         ["RollbackStarted", "success-rate on prod-us-east: 9", "requests succeed, minimum 99.5%", "Quarantined"];
     until_described(playground, "checkout", &words).await;
@@ -108,10 +101,10 @@ async fn a_lossy_image_goes_back_by_itself(playground: &Playground) {
 
 /// The queries that the status tells of, put again about the moment that it tells of.
 async fn is_what_prometheus_says(playground: &Playground, gate: &GateStatus) {
-    let (url, at) = (playground.prometheus().unwrap().url(), gate.measured_at.as_ref().unwrap().0.to_string());
+    let (prometheus, at) = (playground.prometheus().unwrap(), gate.measured_at.as_ref().unwrap().0.to_string());
     let mut counts = Vec::new();
     for query in &gate.queries {
-        counts.push(prometheus::query_at(url, query, &at).await.unwrap()[0].value);
+        counts.push(prometheus.query_at(query, &at).await.unwrap()[0].value);
     }
     let [good, total] = counts.try_into().unwrap();
     let percent = (good / total * 1e4 + 1e-6).floor() / 1e2;
@@ -187,7 +180,7 @@ async fn a_prometheus_that_is_away_neither_passes_nor_fails(playground: &Playgro
 async fn a_leader_that_dies_in_a_pause_takes_no_measurement_with_it(playground: &Playground) {
     apply(playground, &checkout(&image("v6"), "{interval: 5}")).await;
     until_phase(playground, "checkout", Phase::Verifying).await;
-    let leader = playground.leader().await.unwrap().id.unwrap();
+    let leader = controllers::leader(playground).await;
     playground.kill_part(&leader).await.unwrap();
     let done = until_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (3, 0));
@@ -197,7 +190,7 @@ async fn a_leader_that_dies_in_a_pause_takes_no_measurement_with_it(playground: 
 /// By then Prometheus has seen a good canary, one that loses requests, and one without traffic.
 async fn a_plan_tells_what_would_be_done_and_how_its_gates_would_have_done(playground: &Playground) {
     let before = (checkouts(playground).await, status(playground, "checkout").await.unwrap().run);
-    let (plugin, (_, url)) = (playground.plugin(), playground.controllers().remove(0));
+    let (plugin, url) = (playground.plugin(), controllers::url(playground));
     let file = playground.dir().join("planned.yaml");
     let write = |yaml: &str| std::fs::write(&file, yaml).unwrap();
     let plan = async |more: &[&str]| {
@@ -214,9 +207,7 @@ async fn a_plan_tells_what_would_be_done_and_how_its_gates_would_have_done(playg
         "success-rate: at least 99.5% of at least 100 requests succeed",
         "cluster=\"prod-us-east\"",
     ];
-    for words in words {
-        assert!(told.stdout.contains(words), "no {words} in {}", told.stdout);
-    }
+    assert_says(&told.stdout, &words);
     let tested = plan(&["--back-test", "4m", "-o", "json"]).await;
     let answer: PlanAnswer = serde_json::from_str(&tested.stdout).unwrap_or_else(|error| panic!("{error}: {tested:?}"));
     let gates = answer.back_test.unwrap().gates;

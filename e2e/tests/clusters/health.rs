@@ -1,16 +1,14 @@
 //! Health that means it works, and the reason where it doesn't: errors that last, pods that can't be made, a dead node,
 //! Jobs.
 
-use crate::common::{PATIENCE, apply, down, rollout_of, status, until, until_phase, until_waiting, up};
+use crate::common::{
+    CANARY, WEST, apply, down, eventually, kubectl, on, rollout_of, status, until_phase, until_run, until_waiting, up,
+};
 use crds::{DeadlineState, Outcome, Phase, RolloutAssignment, RolloutAssignmentStatus};
-use e2e::harness::{TestFolder, wait_for};
-use e2e::kubectl::Kubectl;
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 use kube::Api;
 use serde_json::json;
-
-const CANARY: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
 
 /// An admission webhook whose server is gone, as after a half-removed operator.
 const DEAD_WEBHOOK: &str = r#"
@@ -77,14 +75,6 @@ fn job(name: &str, tag: &str) -> String {
     )
 }
 
-fn kubectl(playground: &Playground, member: &str) -> Kubectl {
-    playground.member(member).unwrap().kubectl()
-}
-
-async fn on(playground: &Playground, member: &str, arguments: &[&str]) -> String {
-    kubectl(playground, member).ok(arguments).await.unwrap()
-}
-
 /// Waits until the agent of a member says so, and answers all that it says.
 async fn until_said(
     playground: &Playground,
@@ -93,12 +83,11 @@ async fn until_said(
     wanted: impl Fn(&RolloutAssignmentStatus) -> bool,
 ) -> RolloutAssignmentStatus {
     let api: Api<RolloutAssignment> = Api::all(playground.member(member).unwrap().client().await.unwrap());
-    wait_for(&format!("{member} to say of {rollout} {what}"), PATIENCE, || async {
+    eventually(&format!("{member} to say of {rollout} {what}"), || async {
         let said = api.get_opt(rollout).await?.and_then(|found| found.status).unwrap_or_default();
         Ok(if wanted(&said) { Ok(said) } else { Err(format!("{said:#?}")) })
     })
     .await
-    .unwrap()
 }
 
 /// Waits until the agent of the canary names a cause with all these words.
@@ -220,9 +209,7 @@ async fn a_job_that_is_gone_after_it_was_complete_is_done(playground: &Playgroun
     on(playground, CANARY, &["delete", "job", "-n", "shop", "once"]).await;
     // A change elsewhere in the rollout has its objects applied again, all but this one.
     apply(playground, &objects("once", 60, &[job("once", "v1"), config("after", "1")])).await;
-    let is_second =
-        |status: &crds::ClusterScopeRolloutStatus| status.run == 2 && status.phase == Some(Phase::Succeeded);
-    until(playground, "once", "to have succeeded again", is_second).await;
+    until_run(playground, "once", 2, Phase::Succeeded).await;
     let there =
         |member| on(playground, member, &["get", "job", "-n", "shop", "once", "--ignore-not-found", "-o", "name"]);
     assert_eq!((there(CANARY).await.as_str(), there(WEST).await.trim()), ("", "job.batch/once"));

@@ -1,17 +1,18 @@
 //! Objects of one person and answers of one member harm only what is theirs: rollouts that can't be read or checked are
 //! `Invalid` by themselves, and a member that makes orders up stops alone.
 
-use crate::common::{PATIENCE, V2, V3, apply, down, members_with, rollout, until_phase, until_waiting, up};
+use crate::common::controllers::epoch;
+use crate::common::{
+    EAST, V2, V3, WEST, apply, down, eventually, kubectl, members_with, rollout, until_described, until_phase,
+    until_printed, until_waiting, up,
+};
 use crds::{ClusterScopeRollout, Fence, Phase, Report, Reports, RolloutAssignmentStatus};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::pki::MEMBER_ORGANIZATION;
 use e2e::playground::{Options, Playground};
 use jiff::Timestamp;
 use kube::Api;
 use reqwest::{Client, StatusCode};
-
-const EAST: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
 
 /// Of a rollout that brings one image, and of one that brings one object.
 const IMAGE: &str =
@@ -100,35 +101,28 @@ async fn a_member_that_makes_an_order_up_stops_alone(playground: &Playground, [e
     let rollouts: Api<ClusterScopeRollout> = Api::all(playground.hub().client().await.unwrap());
     let uid = rollouts.get("checkout").await.unwrap().metadata.uid.unwrap();
     assert_eq!(east.tell("checkout", &uid, later()).await, StatusCode::NO_CONTENT);
-    wait_for("the hub to say so", PATIENCE, || async {
-        let path = r#"jsonpath={.items[*].status.conditions[?(@.type=="Reachable")].reason}"#;
-        let reasons = playground.kubectl().ok(&["get", "mc", EAST, WEST, "-o", path]).await?;
-        Ok(if reasons == "AheadOfStore Heard" { Ok(()) } else { Err(reasons) })
-    })
-    .await
-    .unwrap();
+    let path = r#"jsonpath={.items[*].status.conditions[?(@.type=="Reachable")].reason}"#;
+    until_printed(&playground.kubectl(), &["get", "mc", EAST, WEST, "-o", path], "AheadOfStore Heard").await;
     assert_eq!(epoch(playground).await, before, "one member's word has stopped all");
     assert_eq!(west.tell("checkout", &uid, later()).await, StatusCode::NO_CONTENT);
-    wait_for("a new epoch", PATIENCE, || async {
+    eventually("a new epoch", || async {
         let epoch = epoch(playground).await;
         Ok(if epoch > before { Ok(()) } else { Err(epoch.to_string()) })
     })
-    .await
-    .unwrap();
-    crate::common::until_described(playground, "checkout", &["Adopted", "was over and stays so"]).await;
+    .await;
+    until_described(playground, "checkout", &["Adopted", "was over and stays so"]).await;
     until_phase(playground, "checkout", Phase::Succeeded).await;
 }
 
 /// A member believes that it has seen an order that no hub can ever surpass. `docs/operations.md` has these commands.
 async fn a_poisoned_member_is_healed_by_hand(playground: &Playground) {
-    let member = playground.member(WEST).unwrap().kubectl();
+    let member = kubectl(playground, WEST);
     let marks = r#"{"synced":true,"floor":{"epoch":9223372036854775807,"generation":1},"marks":{}}"#;
     let patch = serde_json::json!({"data": {"fences.json": marks}}).to_string();
     let fences = ["-n", "rollout-system", "patch", "configmap", "cluster-agent-fences", "--type", "merge", "--patch"];
     member.ok(&[&fences[..], &[patch.as_str()]].concat()).await.unwrap();
     apply(playground, &checkout(1).replace(V2, V3)).await;
-    crate::common::until_described(playground, "checkout", &["prod-us-west", "has not reported what is running yet"])
-        .await;
+    until_described(playground, "checkout", &["prod-us-west", "has not reported what is running yet"]).await;
 
     member.ok(&["-n", "rollout-system", "delete", "configmap", "cluster-agent-fences", "--wait=false"]).await.unwrap();
     member.ok(&["delete", "roas", "--all", "--wait=false"]).await.unwrap();
@@ -147,22 +141,15 @@ fn checkout(pause: u32) -> String {
 /// Waits until a part of a rollout has all these words. It is asked for as text: not all of these can be parsed.
 async fn until_said(playground: &Playground, rollout: &str, path: &str, words: &[&str]) {
     let path = format!("jsonpath={path}");
-    wait_for(&format!("{rollout} to say {words:?}"), PATIENCE, || async {
+    eventually(&format!("{rollout} to say {words:?}"), || async {
         let text = playground.kubectl().ok(&["get", "csro", rollout, "-o", &path]).await?;
         Ok(if words.iter().all(|word| text.contains(word)) { Ok(()) } else { Err(text) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 fn pids(playground: &Playground) -> Vec<Option<u32>> {
     playground.controllers().iter().map(|(id, _)| playground.pid(id).unwrap()).collect()
-}
-
-/// The epoch that the hub keeps.
-async fn epoch(playground: &Playground) -> i64 {
-    let path = r#"jsonpath={.items[?(@.metadata.name=="rollout-epoch")].data.epoch}"#;
-    playground.kubectl().ok(&["get", "configmap", "-A", "-o", path]).await.unwrap().trim().parse().unwrap()
 }
 
 /// An epoch that could be.

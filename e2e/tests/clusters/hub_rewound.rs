@@ -1,13 +1,12 @@
 //! The hub's etcd is put back to an older backup: everything holds until a person accepts the hub, and a rollout that was
 //! created again is a new one.
 
-use crate::common;
 use std::path::{Path, PathBuf};
 
-use crate::common::canary::{BAD, CANARY, checkout, fleet};
+use crate::common::canary::{checkout, fleet};
 use crate::common::{
-    V1, V2, V3, apply, checkouts, copy, members_with, only_ran, until_described, until_phase, until_rolled_out,
-    until_waiting, watch,
+    BAD, CANARY, V1, V2, V3, apply, checkouts, copy, down, members_with, only_ran, until_described, until_phase,
+    until_rolled_out, until_waiting, watch,
 };
 use crds::Phase;
 use e2e::harness::{CHECKOUT, TestFolder};
@@ -24,7 +23,7 @@ async fn semantics_43_a_hub_that_was_put_back_moves_nobody_until_a_person_accept
     back_up(&playground, &second).await;
     a_run_that_the_backup_does_not_know(&playground, &second).await;
     a_rollout_that_the_backup_does_not_know(&playground, &empty).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 /// The canary runs v3, and the hub says v2 again.

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use crds::Renew;
-use e2e::harness::wait_for;
 use e2e::repository;
 use mutual_tls::{Role, client, new_key, request};
 
 use crate::common::installed::{Installed, MEMBERS, answer};
-use crate::common::{PATIENCE, V1, V2, V3};
+use crate::common::{V1, V2, V3, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_is_installed_clusters_join_by_one_command_and_get_their_first_rollout() {
@@ -49,12 +48,11 @@ async fn a_team_has_the_rights_of_the_guide(fleet: &Installed) {
         let role = format!("--clusterrole={role}");
         kubectl.ok(&["create", "clusterrolebinding", &role[14..], &role, "--user=ann"]).await.unwrap();
     }
-    wait_for("Ann to have her rights", PATIENCE, || async {
+    eventually("Ann to have her rights", || async {
         let own = fleet.plugin.run(&["--as", "ann", "can-i", "deploy", "shop"]).await?;
         Ok(if own.success { Ok(()) } else { Err(own.stdout) })
     })
-    .await
-    .unwrap();
+    .await;
     let other = fleet.plugin.run(&["--as", "ann", "can-i", "deploy", "pay"]).await.unwrap();
     assert!(!other.success && other.stdout.starts_with("no: ask for"), "{other:?}");
     let patch =
@@ -75,12 +73,11 @@ async fn metrics_are_for_those_who_may_read_them(fleet: &Installed) {
     kubectl.apply_server_side(&of_the_guide("rollout-metrics")).await.unwrap();
     let bind = ["create", "clusterrolebinding", "prometheus", "--clusterrole=rollout-metrics"];
     kubectl.ok(&[&bind[..], &["--serviceaccount=default:prometheus"]].concat()).await.unwrap();
-    wait_for("the metrics", PATIENCE, || async {
+    eventually("the metrics", || async {
         let status = ask().await;
         Ok(if status == 200 { Ok(()) } else { Err(status.to_string()) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 async fn the_page_on_ones_own_machine_acts_in_ones_own_name(fleet: &Installed) {
@@ -156,12 +153,11 @@ async fn a_member_speaks_for_itself_and_only_while_it_belongs(fleet: &Installed)
     assert!(gone.starts_with("403") && gone.contains("the hub has no MemberCluster 'played-3'"), "{gone}");
     // Back under the same name, with a new certificate: the old one stays out.
     let _new = fleet.newcomer("played-3", &[]).await.join().await;
-    wait_for("the old certificate to be refused", PATIENCE, || async {
+    eventually("the old certificate to be refused", || async {
         let refused = renew("played-3").await.err().unwrap_or_default();
         Ok(if refused.contains("was enrolled anew") { Ok(()) } else { Err(refused) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 /// An agent whose certificate was replaced, as after a theft, or has expired, goes on with what it knows.

@@ -3,19 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::{PATIENCE, apply, down, until, until_described, until_phase, until_waiting, up};
-use crds::{ClusterScopeRolloutStatus, Intent, Phase, PlanAnswer, RolloutAssignment};
-use e2e::harness::{TestFolder, wait_for};
-use e2e::kubectl::Kubectl;
+use crate::common::{
+    CANARY, MARS, WEST, apply, assert_says, assignment, controllers, down, eventually, kubectl, on, until,
+    until_described, until_phase, until_run, until_waiting, up,
+};
+use crds::{ClusterScopeRolloutStatus, Intent, Phase, PlanAnswer};
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use serde_json::json;
 
 const ROLLOUT: &str = "web";
-const CANARY: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
-const MARS: &str = "prod-mars";
 const MEMBERS: [&str; 3] = [CANARY, WEST, MARS];
 
 /// An object of a kind that another one of the same rollout defines, in a namespace that a third one makes.
@@ -68,22 +67,11 @@ fn first() -> Vec<String> {
     objects.into_iter().chain(rest).map(str::to_owned).collect()
 }
 
-fn kubectl(playground: &Playground, member: &str) -> Kubectl {
-    playground.member(member).unwrap().kubectl()
-}
-
 /// A field of an object of a member, as a JSON path prints it; empty: there is none.
 async fn field(playground: &Playground, member: &str, object: &str, path: &str) -> String {
     let path = format!("jsonpath={{{path}}}");
-    let arguments = [
-        "get",
-        object,
-        "-n",
-        if object.contains("crontab") { "extra" } else { "shop" },
-        "-o",
-        &path,
-        "--ignore-not-found",
-    ];
+    let namespace = if object.contains("crontab") { "extra" } else { "shop" };
+    let arguments = ["get", object, "-n", namespace, "-o", &path, "--ignore-not-found"];
     kubectl(playground, member).ok(&arguments).await.unwrap_or_default()
 }
 
@@ -101,22 +89,11 @@ async fn images(playground: &Playground, object: &str) -> Vec<String> {
 }
 
 async fn until_field(playground: &Playground, member: &str, object: &str, path: &str, value: &str) {
-    wait_for(&format!("{object} {path} on {member} to be '{value}'"), PATIENCE, || async {
+    eventually(&format!("{object} {path} on {member} to be '{value}'"), || async {
         let found = field(playground, member, object, path).await;
         Ok(if found == value { Ok(()) } else { Err(found) })
     })
-    .await
-    .unwrap();
-}
-
-async fn until_run(playground: &Playground, run: i64, phase: Phase) -> ClusterScopeRolloutStatus {
-    let is_so = |status: &ClusterScopeRolloutStatus| status.run == run && status.phase == Some(phase);
-    until(playground, ROLLOUT, &format!("to be {} in run {run}", phase.as_str()), is_so).await
-}
-
-async fn order(playground: &Playground, member: &str) -> RolloutAssignment {
-    let api: Api<RolloutAssignment> = Api::all(playground.member(member).unwrap().client().await.unwrap());
-    api.get(ROLLOUT).await.unwrap()
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,7 +109,7 @@ async fn whole_objects_go_out_in_waves_and_come_back() {
         {"apiGroups": ["stable.example.com"], "resources": ["crontabs"]},
     ]);
     let options = Options::new(folder.path(), 3, 1).named(&MEMBERS);
-    let playground = up(options.with_manifests("shop", shop).with_cluster_manifests(cluster)).await;
+    let playground = up(Options { cluster_manifests: cluster, ..options.with_manifests("shop", shop) }).await;
     a_plan_reads_what_kubectl_reads(&playground).await;
     what_is_right_in_one_cluster_alone_touches_nobody(&playground).await;
     a_patch_that_does_not_apply_touches_nobody(&playground).await;
@@ -149,7 +126,7 @@ async fn whole_objects_go_out_in_waves_and_come_back() {
 
 /// Files that `kubectl apply` takes, each with what its plan says; and one that it refuses.
 async fn a_plan_reads_what_kubectl_reads(playground: &Playground) {
-    let (_, url) = playground.controllers().remove(0);
+    let url = controllers::url(playground);
     let cases = playground.dir().join("cases");
     std::fs::create_dir_all(cases.join("more")).unwrap();
     for (name, text) in [
@@ -215,16 +192,14 @@ async fn a_patch_that_does_not_apply_touches_nobody(playground: &Playground) {
     let manifest = rollout(&first()).replace("/data/place", "/nothing/here");
     let file = playground.dir().join("planned.yaml");
     std::fs::write(&file, &manifest).unwrap();
-    let (_, url) = playground.controllers().remove(0);
+    let url = controllers::url(playground);
     let arguments = ["plan", "-f", file.to_str().unwrap(), "--controller", &url];
     let refused = playground.plugin().run(&arguments).await.unwrap();
     assert!(!refused.success && refused.stderr.contains(&format!("it is for {MARS}")), "{}", refused.stderr);
     apply(playground, &manifest).await;
     let status = until_waiting(playground, ROLLOUT, "Invalid").await;
     let message = status.waiting_on.unwrap().message;
-    for words in ["spec.overrides[0].jsonPatch", "does not apply to ConfigMap shop/web", MARS] {
-        assert!(message.contains(words), "no {words} in {message}");
-    }
+    assert_says(&message, &["spec.overrides[0].jsonPatch", "does not apply to ConfigMap shop/web", MARS]);
     assert_eq!(status.run, 0);
 }
 
@@ -232,7 +207,7 @@ async fn they_are_made_in_their_order(playground: &Playground) {
     let manifest = rollout(&first());
     let file = playground.dir().join("planned.yaml");
     std::fs::write(&file, &manifest).unwrap();
-    let (_, url) = playground.controllers().remove(0);
+    let url = controllers::url(playground);
     let arguments = ["plan", "-f", file.to_str().unwrap(), "--controller", &url];
     let shown = playground.plugin().ok(&arguments).await.unwrap();
     assert!(shown.contains("Deployment shop/web") && shown.contains("add /data/place: \"mars\""), "{shown}");
@@ -241,7 +216,7 @@ async fn they_are_made_in_their_order(playground: &Playground) {
     assert_eq!((plan.delivers.len(), plan.delivers[1].members.as_slice()), (2, [MARS.to_owned()].as_slice()));
 
     apply(playground, &manifest).await;
-    let status = until_run(playground, 1, Phase::Succeeded).await;
+    let status = until_run(playground, ROLLOUT, 1, Phase::Succeeded).await;
     assert_eq!((status.counts.healthy, status.counts.total), (3, 3));
     assert_eq!(images(playground, "deployment/web").await, ["v1"; 3]);
     assert_eq!(fields(playground, "statefulset/db", ".status.readyReplicas").await, ["2"; 3]);
@@ -263,7 +238,7 @@ async fn bad_ones_bring_back_what_was_there(playground: &Playground) {
     ];
     apply(playground, &rollout(&bad)).await;
     until_field(playground, CANARY, "configmap/more", ".data.a", "b").await;
-    let status = until_run(playground, 2, Phase::RolledBack).await;
+    let status = until_run(playground, ROLLOUT, 2, Phase::RolledBack).await;
     assert_eq!((status.counts.failed, status.counts.returned), (1, 1));
     assert_eq!(images(playground, "deployment/web").await, ["v1"; 3]);
     assert_eq!(images(playground, "statefulset/db").await, ["v1"; 3]);
@@ -274,23 +249,21 @@ async fn bad_ones_bring_back_what_was_there(playground: &Playground) {
     assert_eq!(fields(playground, "configmap/more", ".data.a").await, [""; 3], "what was made is gone");
     assert_eq!(fields(playground, "crontab/nightly", ".spec.at").await, ["5 * * * *"; 3], "nothing was pruned");
     assert_eq!(fields(playground, "deployment/web", ".metadata.generation").await[1..], generations[1..]);
-    let back = order(playground, CANARY).await;
+    let back = assignment(playground, CANARY, ROLLOUT).await.unwrap();
     assert_eq!(back.spec.intent, Intent::Return);
     assert!(back.spec.manifests.unwrap().objects.is_empty(), "the way back is in the member");
 }
 
 async fn what_is_not_wanted_any_more_is_pruned(playground: &Playground) {
     apply(playground, &rollout(&second())).await;
-    until_run(playground, 3, Phase::Succeeded).await;
+    until_run(playground, ROLLOUT, 3, Phase::Succeeded).await;
     assert_eq!(images(playground, "deployment/web").await, ["v2"; 3]);
     assert_eq!(fields(playground, "statefulset/db", ".metadata.name").await, [""; 3]);
     assert_eq!(fields(playground, "crontab/nightly", ".spec.at").await, [""; 3]);
     assert_eq!(fields(playground, "configmap/web", ".data.size").await, [""; 3]);
     assert_eq!(fields(playground, "namespace/extra", ".metadata.name").await, ["extra"; 3], "never deleted");
-    let message = order(playground, WEST).await.status.unwrap().message;
-    for words in ["Namespace extra", "CustomResourceDefinition crontabs.stable.example.com"] {
-        assert!(message.contains(words), "{words} is not named as left behind in: {message}");
-    }
+    let message = assignment(playground, WEST, ROLLOUT).await.unwrap().status.unwrap().message;
+    assert_says(&message, &["Namespace extra", "CustomResourceDefinition crontabs.stable.example.com"]);
 }
 
 fn second() -> Vec<String> {
@@ -299,12 +272,9 @@ fn second() -> Vec<String> {
 
 async fn drift_is_repaired(playground: &Playground) {
     let patch = r#"{"data":{"color":"black"}}"#;
-    kubectl(playground, CANARY)
-        .ok(&["patch", "-n", "shop", "configmap/web", "--type=merge", "-p", patch])
-        .await
-        .unwrap();
+    on(playground, CANARY, &["patch", "-n", "shop", "configmap/web", "--type=merge", "-p", patch]).await;
     until_field(playground, CANARY, "configmap/web", ".data.color", "green").await;
-    kubectl(playground, WEST).ok(&["delete", "-n", "shop", "deployment/web", "--wait=false"]).await.unwrap();
+    on(playground, WEST, &["delete", "-n", "shop", "deployment/web", "--wait=false"]).await;
     until_field(playground, WEST, "deployment/web", ".status.readyReplicas", "2").await;
     until(playground, ROLLOUT, "to be healthy again", |status| status.counts.healthy == 3).await;
 }
@@ -320,12 +290,10 @@ async fn a_conflict_names_field_and_manager(playground: &Playground) {
     apply(playground, &patient).await;
     let status = until_waiting(playground, ROLLOUT, "Refused").await;
     let message = status.waiting_on.unwrap().message;
-    for words in ["ConfigMap shop/web", ".data.owner", "forceConflicts"] {
-        assert!(message.contains(words), "no {words} in {message}");
-    }
+    assert_says(&message, &["ConfigMap shop/web", ".data.owner", "forceConflicts"]);
     assert_eq!(fields(playground, "configmap/web", ".data.owner").await, ["somebody"; 3]);
     apply(playground, &format!("{patient}  forceConflicts: true\n")).await;
-    let status = until_run(playground, 4, Phase::Succeeded).await;
+    let status = until_run(playground, ROLLOUT, 4, Phase::Succeeded).await;
     assert_eq!(status.counts.healthy, 3);
     assert_eq!(fields(playground, "configmap/web", ".data.owner").await, ["web"; 3]);
 }
@@ -345,7 +313,7 @@ async fn what_the_agent_may_not_write_is_named(playground: &Playground) {
 }
 
 async fn undo_brings_the_old_objects_back(playground: &Playground) {
-    let (_, url) = playground.controllers().remove(0);
+    let url = controllers::url(playground);
     let history = playground.plugin().ok(&["history", ROLLOUT, "--controller", &url]).await.unwrap();
     assert!(history.contains("2 objects and 1 override"), "{history}");
     let status = until_phase(playground, ROLLOUT, Phase::Holding).await;
@@ -362,12 +330,11 @@ async fn deletion_leaves_them_alone(playground: &Playground) {
     let before: Vec<BTreeMap<String, String>> = states(playground).await;
     assert!(before.iter().all(|member| member.len() == 1), "one record in each member: {before:?}");
     playground.kubectl().ok(&["delete", "csro", ROLLOUT, "--wait=true"]).await.unwrap();
-    wait_for("the agents to forget it", PATIENCE, || async {
+    eventually("the agents to forget it", || async {
         let left = states(playground).await;
         Ok(if left.iter().all(BTreeMap::is_empty) { Ok(()) } else { Err(format!("{left:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     assert_eq!(images(playground, "deployment/web").await, ["v2"; 3]);
 }
 

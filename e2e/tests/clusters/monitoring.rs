@@ -6,14 +6,14 @@ use std::path::Path;
 
 use crds::Phase;
 use e2e::assets::{Assets, Program};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground, charts};
 use e2e::progress::Progress;
 use e2e::prometheus::{Prometheus, Setup};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::common::{PATIENCE, V2, apply, down, rollout, until_phase, up};
+use crate::common::{V2, apply, down, eventually, rollout, until_phase, up};
 use crate::hostile::deep;
 
 /// The rules and the board's queries, as the hub's chart renders them for the Prometheus Operator and for Grafana.
@@ -96,7 +96,7 @@ async fn board(assets: &Assets, playground: &Playground, rendered: &Rendered, fo
     until_phase(playground, "checkout", Phase::Succeeded).await;
     apply(playground, &rollout("checkout", targets, "registry.example.com/checkout:never-ready", strategy)).await;
     until_phase(playground, "checkout", Phase::RolledBack).await;
-    wait_for("an answer to each query of the board", PATIENCE, || async {
+    eventually("an answer to each query of the board", || async {
         let mut without = Vec::new();
         for query in &rendered.queries {
             let found = prometheus.query(query).await?;
@@ -106,22 +106,20 @@ async fn board(assets: &Assets, playground: &Playground, rendered: &Rendered, fo
         }
         Ok(if without.is_empty() { Ok(()) } else { Err(format!("none to {without:#?}")) })
     })
-    .await
-    .unwrap();
-    wait_for("the ends of both runs", PATIENCE, || async {
+    .await;
+    eventually("the ends of both runs", || async {
         let found = prometheus.query("clusterrollout_run_duration_seconds_count").await?;
         let ended: BTreeSet<&str> = found.iter().map(|series| series.labels["outcome"].as_str()).collect();
         Ok(if ended == ["RolledBack", "Succeeded"].into() { Ok(()) } else { Err(format!("{ended:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     prometheus.part().stop().await;
 }
 
 /// Waits until a program has each of these metrics: some tell only of what has happened.
 async fn until_there_is_each(playground: &Playground, part: &str, metrics: &BTreeSet<String>) {
     assert!(!metrics.is_empty());
-    wait_for(&format!("{part} to have each metric"), PATIENCE, || async {
+    eventually(&format!("{part} to have each metric"), || async {
         let text = playground.metrics(part).await?;
         let known: BTreeSet<&str> =
             text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
@@ -132,6 +130,5 @@ async fn until_there_is_each(playground: &Playground, part: &str, metrics: &BTre
         let unknown: Vec<&String> = metrics.iter().filter(|metric| !is_known(metric)).collect();
         Ok(if unknown.is_empty() { Ok(()) } else { Err(format!("none has {unknown:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
 }

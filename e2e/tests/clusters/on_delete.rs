@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::{
-    PATIENCE, apply, down, status, until, until_described, until_phase, until_rolled_out, until_waiting, up,
+    apply, down, eventually, on, rollout_of, status, until_described, until_phase, until_rolled_out, until_run,
+    until_waiting, up,
 };
 use crds::Phase;
 use e2e::cluster_client::WorkloadView;
-use e2e::harness::{LEDGER, TestFolder, views, wait_for};
+use e2e::harness::{LEDGER, TestFolder, views};
 use e2e::playground::{Options, Playground};
 
 const MEMBER: &str = "member-1";
@@ -34,11 +35,11 @@ async fn semantics_18_with_on_delete_a_member_waits_for_its_owner_and_with_a_par
 
 async fn until_answer(playground: &Playground, wanted: &str) {
     let what = format!("the agent to say {wanted}");
-    let said = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let said = answer(playground).await;
         Ok(if said == wanted { Ok(()) } else { Err(said) })
-    });
-    said.await.unwrap();
+    })
+    .await;
 }
 
 async fn it_waits_for_the_owner_longer_than_its_deadline_and_succeeds_when_all_pods_are_deleted(
@@ -98,9 +99,7 @@ async fn with_a_partition_the_run_succeeds_and_says_that_the_member_is_partial(p
     until_rolled_out(playground, None, LEDGER).await;
     let before = pods(playground).await;
     apply(playground, &ledger(V3)).await;
-    let succeeded =
-        |status: &crds::ClusterScopeRolloutStatus| (status.run, status.phase) == (3, Some(Phase::Succeeded));
-    let done = until(playground, "ledger", "to succeed the second time", succeeded).await;
+    let done = until_run(playground, "ledger", 3, Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.partial, done.healthy_summary.as_str()), (1, 1, "1/1 (1 partial)"));
     let words = ["1 partial, as a partition keeps pods of an older template there: member-1", "partial, partition 2"];
     until_described(playground, "ledger", &words).await;
@@ -113,17 +112,10 @@ async fn with_a_partition_the_run_succeeds_and_says_that_the_member_is_partial(p
 
 /// The image over the one member.
 fn ledger(image: &str) -> String {
-    format!(
-        "apiVersion: rollout.example.com/v1alpha1
-kind: ClusterScopeRollout
-metadata: {{name: ledger}}
-spec:
-  targetClusters: [{MEMBER}]
-  workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {{app: \"{image}\"}}}}
-  rolloutStrategy: {{progressDeadlineSeconds: {}, canary: {{steps: [{{setWeight: 100}}]}}}}
-",
-        DEADLINE.as_secs()
-    )
+    let payload = format!("workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {{app: '{image}'}}}}");
+    let seconds = DEADLINE.as_secs();
+    let strategy = format!("{{progressDeadlineSeconds: {seconds}, canary: {{steps: [{{setWeight: 100}}]}}}}");
+    rollout_of("ledger", &format!("targetClusters: [{MEMBER}]"), &payload, &strategy)
 }
 
 /// A pod of the `StatefulSet`.
@@ -136,7 +128,7 @@ struct Pod {
 async fn pods(playground: &Playground) -> BTreeMap<String, Pod> {
     let columns =
         r#"jsonpath={range .items[*]}{.metadata.name} {.metadata.uid} {.spec.containers[0].image}{"\n"}{end}"#;
-    let text = member(playground, &["get", "pods", "-n", "shop", "-l", "app=ledger", "-o", columns]).await;
+    let text = on(playground, MEMBER, &["get", "pods", "-n", "shop", "-l", "app=ledger", "-o", columns]).await;
     let pod = |line: &str| {
         let [name, uid, image] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
         (String::from(name), Pod { uid: String::from(uid), image: String::from(image) })
@@ -147,30 +139,26 @@ async fn pods(playground: &Playground) -> BTreeMap<String, Pod> {
 /// Outcome and state of the deadline, as the agent has written them down.
 async fn answer(playground: &Playground) -> String {
     let columns = "jsonpath={.status.outcome} {.status.deadline.state}";
-    member(playground, &["get", "roas", "ledger", "-o", columns]).await
+    on(playground, MEMBER, &["get", "roas", "ledger", "-o", columns]).await
 }
 
 /// Deletes a pod, as the owner of an `OnDelete` workload does. kubectl must not wait: it may miss the deletion, and then
 /// waits for the successor of the same name to go.
 async fn delete(playground: &Playground, pod: &str) {
-    member(playground, &["delete", "pod", "-n", "shop", pod, "--wait=false"]).await;
+    on(playground, MEMBER, &["delete", "pod", "-n", "shop", pod, "--wait=false"]).await;
 }
 
 async fn patch(playground: &Playground, patch: &str) {
-    member(playground, &["patch", "statefulset", "ledger", "-n", "shop", "--type=merge", "-p", patch]).await;
-}
-
-async fn member(playground: &Playground, arguments: &[&str]) -> String {
-    playground.member(MEMBER).unwrap().kubectl().ok(arguments).await.unwrap()
+    on(playground, MEMBER, &["patch", "statefulset", "ledger", "-n", "shop", "--type=merge", "-p", patch]).await;
 }
 
 async fn until_ledger(playground: &Playground, what: &str, wanted: impl Fn(&WorkloadView) -> bool) {
     let clients = playground.member_clients().await.unwrap();
     let what = format!("the StatefulSet to have {what}");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let view = views(&clients, LEDGER).await?.remove(MEMBER);
         let seen = view.as_ref().is_some_and(|view| view.observed && wanted(view));
         Ok(if seen { Ok(()) } else { Err(format!("{view:?}")) })
-    });
-    found.await.unwrap();
+    })
+    .await;
 }

@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 
 use crds::{MemberCluster, MemberClusterSpec, Phase};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
 use kube::Api;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::common::{PATIENCE, apply, down, rollout_of, until, until_phase, up};
-use crate::fields::{applications, compare_as_argo_cd, define_applications};
+use crate::common::{apply, down, rollout_of, until, until_none_left, until_phase, until_waiting, up};
+use crate::fields::{APPLICATIONS, compare_as_argo_cd, define, objects};
 
 const MEMBERS: [&str; 3] = ["eu", "prod-eu", "us"];
 const NAMESPACE: &str = "argocd";
@@ -41,7 +41,7 @@ async fn revisions(api: &Api<DynamicObject>) -> BTreeMap<String, String> {
 async fn fill(playground: &Playground) {
     let kubectl = playground.kubectl();
     kubectl.ok(&["create", "namespace", NAMESPACE]).await.unwrap();
-    define_applications(&kubectl).await;
+    define(&kubectl, &[APPLICATIONS]).await;
     // As docs/git.md has them.
     let role = "create role rollouts --resource=applications.argoproj.io --verb=get,list,watch,create,patch,delete";
     let binding = "create rolebinding rollouts --role=rollouts --serviceaccount=rollout-system:cluster-agent";
@@ -68,11 +68,11 @@ async fn fill(playground: &Playground) {
 async fn semantics_50_applications_on_the_hub_stand_for_the_clusters() {
     let folder = TestFolder::new("on-hub").unwrap();
     // The isolation has no part in this test: it is tried here, which saves a fleet.
-    let options = Options::new(folder.path(), 1, 1).with_hub_member().with_isolation(Isolation::Machine);
-    let playground = up(options).await;
+    let options = Options::new(folder.path(), 1, 1);
+    let playground = up(Options { hub_member: true, isolation: Isolation::Machine, ..options }).await;
     fill(&playground).await;
     let client = playground.hub().client().await.unwrap();
-    let api = applications(client.clone(), NAMESPACE);
+    let api = objects(client.clone(), NAMESPACE, APPLICATIONS);
     let before = revisions(&api).await;
     let names = MEMBERS.map(|member| format!("checkout-{member}")).to_vec();
     let argo_cd = tokio::spawn(compare_as_argo_cd(vec![client], NAMESPACE, names));
@@ -93,12 +93,7 @@ async fn semantics_50_applications_on_the_hub_stand_for_the_clusters() {
     nobody_is_the_hub(&playground).await;
     argo_cd.abort();
     playground.kubectl().ok(&["delete", "csro", "everywhere"]).await.unwrap();
-    wait_for("the hub to forget the assignments", PATIENCE, || async {
-        let left = playground.kubectl().ok(&["get", "roas", "-o", "name"]).await?;
-        Ok(if left.is_empty() { Ok(()) } else { Err(left) })
-    })
-    .await
-    .unwrap();
+    until_none_left(&playground.kubectl(), "roas").await;
     assert_eq!(revisions(&api).await, all, "nothing is taken away");
     down(playground).await;
 }
@@ -108,10 +103,7 @@ async fn nobody_is_the_hub(playground: &Playground) {
     let kubectl = playground.kubectl();
     let member = kubectl.ok(&["get", "mc", "hub", "-o", "json"]).await.unwrap();
     kubectl.ok(&["delete", "mc", "hub"]).await.unwrap();
-    let status = until(playground, "everywhere", "to miss the hub", |status| {
-        status.waiting_on.as_ref().is_some_and(|on| on.reason == "Invalid")
-    })
-    .await;
+    let status = until_waiting(playground, "everywhere", "Invalid").await;
     let said = status.waiting_on.unwrap().message;
     assert!(said.contains("kubectl clusterrollout enroll hub"), "{said}");
     let mut member: Value = serde_json::from_str(&member).unwrap();

@@ -1,12 +1,11 @@
 //! The life of an installation by the commands of `docs/operations.md`: real Helm, real kubectl, pods that really run.
 
-use e2e::harness::wait_for;
 use e2e::node::images::NEXT_TAG;
 use serde_json::Value;
 
 use crate::common::installed::{Installed, SYSTEM};
 use crate::common::pages::{Shell, operations};
-use crate::common::{PATIENCE, V1, V2, V3};
+use crate::common::{V1, V2, V3, eventually, until_printed};
 
 /// The member and the rollout that the page names.
 const MEMBER: &str = "prod-eu";
@@ -91,13 +90,8 @@ async fn epoch(fleet: &Installed) -> String {
 }
 
 async fn until_pods(fleet: &Installed, phases: &str) {
-    wait_for(&format!("pods that are {phases}"), PATIENCE, || async {
-        let ask = ["-n", SYSTEM, "get", "pods", "-o=jsonpath={.items[*].status.phase}"];
-        let found = fleet.hub.kubectl().ok(&ask).await?;
-        Ok(if found == phases { Ok(()) } else { Err(found) })
-    })
-    .await
-    .unwrap();
+    let ask = ["-n", SYSTEM, "get", "pods", "-o=jsonpath={.items[*].status.phase}"];
+    until_printed(&fleet.hub.kubectl(), &ask, phases).await;
 }
 
 /// Waits until there are so many pods, which all vote, and the youngest has this number. Answers the numbers of all.
@@ -105,7 +99,7 @@ async fn until_voters(fleet: &Installed, count: usize, youngest: u64) -> Vec<u64
     until_pods(fleet, &vec!["Running"; count].join(" ")).await;
     let list = "-n rollout-system exec global-controller-0 -- global-controller store members list -o json";
     let what = format!("{count} voters up to number {youngest}");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let text = fleet.hub.kubectl().ok(&list.split(' ').collect::<Vec<_>>()).await?;
         let members: Vec<Value> = serde_json::from_str(&text)?;
         let numbers: Vec<u64> = members.iter().filter_map(|member| member["number"].as_u64()).collect();
@@ -115,18 +109,17 @@ async fn until_voters(fleet: &Installed, count: usize, youngest: u64) -> Vec<u64
         } else {
             Err(text)
         })
-    });
-    found.await.unwrap()
+    })
+    .await
 }
 
 /// Waits until the dashboard's past has so many runs.
 async fn until_runs(fleet: &Installed, count: usize) {
     let url = format!("http://{}:8080/api/v1/runs", fleet.addresses().await[0]);
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
-    wait_for(&format!("{count} runs in the past"), PATIENCE, || async {
+    eventually(&format!("{count} runs in the past"), || async {
         let page: Value = http.get(&url).send().await?.json().await?;
         Ok(if page["runs"].as_array().map(Vec::len) == Some(count) { Ok(()) } else { Err(page.to_string()) })
     })
-    .await
-    .unwrap();
+    .await;
 }

@@ -1,14 +1,14 @@
 //! Overrides: members of a region get an image of their own, in one revision with all the others.
 
-use crate::common::{V1, V2, V3, apply, checkouts, down, rollout, until, until_phase, up};
+use crate::common::{
+    EAST, MARS, V1, V2, V3, WEST, apply, assert_fails, assert_says, checkouts, controllers, down, rollout, until_phase,
+    until_run, up,
+};
 use crds::{Phase, PlanAnswer};
 use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 
 const ROLLOUT: &str = "checkout";
-const EAST: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
-const MARS: &str = "prod-mars";
 const OWN: &str = "mirror.example.com/checkout:v2";
 
 fn manifest(image: &str, overrides: &str) -> String {
@@ -25,12 +25,8 @@ fn for_mars(image: &str) -> String {
     other(&format!("{{matchLabels: {{rollout.example.com/member: {MARS}}}}}"), &format!("{{app: \"{image}\"}}"))
 }
 
-async fn images(playground: &Playground) -> Vec<(String, String)> {
-    checkouts(playground).await.into_iter().map(|(member, image, _)| (member, image)).collect()
-}
-
 async fn assert_images(playground: &Playground, others: &str, mars: &str) {
-    for (member, image) in images(playground).await {
+    for (member, image, _) in checkouts(playground).await {
         assert_eq!(image, if member == MARS { mars } else { others }, "{member}");
     }
 }
@@ -53,15 +49,13 @@ async fn semantics_02_some_members_get_images_of_their_own_in_one_revision_with_
     assert_eq!((refused.run, refused.accepted_revision), (2, first.revision.clone()));
     assert_images(&playground, V2, OWN).await;
     apply(&playground, &manifest(V3, "[]")).await;
-    let third = |status: &crds::ClusterScopeRolloutStatus| status.run == 3 && status.phase == Some(Phase::Succeeded);
-    until(&playground, ROLLOUT, "to bring all the same", third).await;
+    until_run(&playground, ROLLOUT, 3, Phase::Succeeded).await;
     assert_images(&playground, V3, V3).await;
 
     // The way back has the override again.
-    let (_, url) = playground.controllers().remove(0);
+    let url = controllers::url(&playground);
     playground.plugin().ok(&["undo", ROLLOUT, "--controller", &url]).await.unwrap();
-    let undone = |status: &crds::ClusterScopeRolloutStatus| status.run == 4 && status.phase == Some(Phase::Succeeded);
-    let status = until(&playground, ROLLOUT, "to undo", undone).await;
+    let status = until_run(&playground, ROLLOUT, 4, Phase::Succeeded).await;
     assert_eq!(status.revision, first.revision);
     assert_images(&playground, V2, OWN).await;
     let table = playground.plugin().ok(&["history", ROLLOUT, "--controller", &url]).await.unwrap();
@@ -80,21 +74,16 @@ async fn what_cannot_be_meant_is_refused(playground: &Playground) {
     ];
     for (overrides, words) in rows {
         let refused = playground.kubectl().apply(&manifest(V2, &overrides)).await.unwrap();
-        let told = words.iter().all(|words| refused.stderr.contains(words));
-        assert!(!refused.success && told, "no {words:?} in {}", refused.stderr);
+        assert_fails(&refused, &words);
     }
     let workload = manifest(V2, &for_mars(OWN));
     let bare: Vec<&str> = workload.lines().filter(|line| !line.contains("workload:")).collect();
     let refused = playground.kubectl().apply(&bare.join("\n")).await.unwrap();
-    assert!(
-        refused.stderr.contains("images of overrides replace those of workload, which is missing"),
-        "{}",
-        refused.stderr
-    );
+    assert_says(&refused.stderr, &["images of overrides replace those of workload, which is missing"]);
 }
 
 async fn the_plan_shows_who_gets_what(playground: &Playground) {
-    let (_, url) = playground.controllers().remove(0);
+    let url = controllers::url(playground);
     let file = playground.dir().join("planned.yaml");
     std::fs::write(&file, manifest(V2, &for_mars(OWN))).unwrap();
     let arguments = ["plan", "-f", file.to_str().unwrap(), "--controller", &url];

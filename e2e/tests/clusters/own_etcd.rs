@@ -1,67 +1,57 @@
 //! Controllers that keep their state in an etcd of three members that somebody else runs.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use e2e::assets::{Assets, Program};
+use e2e::part::{Part, Ready};
 use e2e::ports::Port;
-use e2e::process::{Launch, Process};
-use e2e::progress::Progress;
+use e2e::process::Launch;
 use e2e::repository;
 
 use crate::common::installed::{Installed, SYSTEM};
-use crate::common::{V1, V2, V3};
+use crate::common::{V1, V2, V3, assets};
 
 const MEMBERS: usize = 3;
 
 /// An etcd of three members.
 struct Etcd {
-    launches: Vec<Launch>,
-    running: Vec<Option<Process>>,
+    members: Vec<Arc<Part>>,
     endpoints: String,
-    dir: std::path::PathBuf,
     _ports: Vec<[Port; 2]>,
 }
 
 impl Etcd {
-    fn start(assets: &Assets, dir: &Path) -> Self {
+    async fn start(assets: &Assets, dir: &Path) -> Self {
         let ports: Vec<[Port; 2]> = (0..MEMBERS).map(|_| [Port::take().unwrap(), Port::take().unwrap()]).collect();
         let url = |port: &Port| format!("http://127.0.0.1:{}", port.number());
         let peers = ports.iter().enumerate().map(|(number, [_, peer])| format!("etcd-{number}={}", url(peer)));
         let peers = peers.collect::<Vec<_>>().join(",");
-        let launch = |(number, [client, peer]): (usize, &[Port; 2])| {
+        let member = |(number, [client, peer]): (usize, &[Port; 2])| {
             let (name, client, peer) = (format!("etcd-{number}"), url(client), url(peer));
-            Launch::new(assets.path(Program::Etcd))
+            let launch = Launch::new(assets.path(Program::Etcd))
                 .arg("--data-dir")
                 .arg(dir.join(&name))
                 .args(["--name", &name, "--initial-cluster", &peers, "--log-level", "warn"])
                 .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+            Part::new(&name, launch, dir, Ready::AtOnce)
         };
-        let launches: Vec<Launch> = ports.iter().enumerate().map(launch).collect();
+        let members: Vec<_> = ports.iter().enumerate().map(member).collect();
         let endpoints = ports.iter().map(|[client, _]| url(client)).collect::<Vec<_>>().join(",");
-        let running = launches.iter().map(|_| None).collect();
-        let mut etcd = Self { launches, running, endpoints, dir: dir.to_owned(), _ports: ports };
-        (0..MEMBERS).for_each(|number| etcd.run(number));
-        etcd
-    }
-
-    fn run(&mut self, number: usize) {
-        let log = self.dir.join(format!("etcd-{number}.log"));
-        self.running[number] = Some(Process::start(&self.launches[number], &log).unwrap());
-    }
-
-    /// Kills a member, as a power cut does.
-    fn kill(&mut self, number: usize) {
-        self.running[number] = None;
+        for member in &members {
+            member.start().await.unwrap();
+        }
+        Self { members, endpoints, _ports: ports }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollouts_go_on_when_a_controller_a_member_of_the_etcd_and_all_controllers_end() {
     let fleet = Installed::empty("etcd", &["prod-us-east"]).await;
-    let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
-    let mut etcd = Etcd::start(&assets, fleet.dir());
+    let assets = assets().await;
+    let etcd = Etcd::start(&assets, fleet.dir()).await;
     let endpoints = format!("store.etcd.endpoints={{{}}}", etcd.endpoints);
     let (helm, chart) =
         (fleet.hub.kubectl().plugin(assets.path(Program::Helm)), repository().join("deploy/charts/rollout-hub"));
@@ -79,10 +69,10 @@ async fn rollouts_go_on_when_a_controller_a_member_of_the_etcd_and_all_controlle
         fleet.roll_out("steady", if number % 2 == 0 { V3 } else { V2 }).await;
         fleet.await_controllers().await;
     }
-    for number in 0..MEMBERS {
-        etcd.kill(number);
+    for (number, member) in etcd.members.iter().enumerate() {
+        member.kill();
         fleet.roll_out("steady", if number % 2 == 0 { V1 } else { V2 }).await;
-        etcd.run(number);
+        member.start().await.unwrap();
         // A member that is back takes a moment to catch up, and the next one may go only then.
         tokio::time::sleep(Duration::from_secs(3)).await;
     }

@@ -2,12 +2,12 @@
 //! is gone.
 
 use crds::{Phase, RunList, RunOutcome, RunStory};
-use e2e::harness::{TestFolder, wait_for};
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 use fantoccini::Locator;
 
 use crate::common::browser::{Browser, Theme};
-use crate::common::{PATIENCE, apply, down, rollout, until_phase, up};
+use crate::common::{apply, controllers, down, eventually, rollout, until_phase, up};
 
 const MEMBERS: [&str; 3] = ["prod-ap-south", "prod-eu-west", "prod-us-east"];
 /// 99.9 % of its requests succeed.
@@ -21,7 +21,7 @@ fn checkout(image: &str) -> String {
 }
 
 async fn story(playground: &Playground, uid: &str, run: i64) -> RunStory {
-    let (_, url) = playground.controllers().swap_remove(0);
+    let url = controllers::url(playground);
     let answer = reqwest::get(format!("{url}/api/v1/runs/{uid}/{run}")).await.unwrap();
     answer.error_for_status().unwrap().json().await.unwrap()
 }
@@ -61,13 +61,12 @@ async fn a_run_is_told_with_curves_and_reasons_also_when_its_rollout_is_gone() {
     assert!(faults.is_empty(), "{faults:#?}");
 
     kubectl.ok(&["delete", "csro", "checkout"]).await.unwrap();
-    let (_, url) = playground.controllers().swap_remove(0);
-    wait_for("the rollout to be gone", PATIENCE, || async {
+    let url = controllers::url(&playground);
+    eventually("the rollout to be gone", || async {
         let left = reqwest::get(format!("{url}/api/v1/rollouts")).await?.text().await?;
         Ok(if left == "[]" { Ok(()) } else { Err(left) })
     })
-    .await
-    .unwrap();
+    .await;
     let runs: RunList =
         reqwest::get(format!("{url}/api/v1/runs?rollout=checkout")).await.unwrap().json().await.unwrap();
     assert_eq!(runs.runs.iter().map(|record| record.run.run).collect::<Vec<_>>(), [2, 1]);

@@ -11,21 +11,18 @@ mod told;
 
 use std::panic::AssertUnwindSafe;
 
-use crate::common::{PATIENCE, apply, down, until, until_phase, until_waiting, up};
-use crds::{Phase, RolloutAssignment};
-use e2e::assets::{Assets, Program};
-use e2e::harness::{TestFolder, wait_for};
-use e2e::kubectl::Kubectl;
+use crate::common::{
+    CANARY, apply, assets, assignment, down, eventually, kubectl, on, until_phase, until_run, until_waiting, up,
+};
+use crds::Phase;
+use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
-use e2e::progress::Progress;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kube::Api;
 use serde_json::{Value, json};
 
 /// Cases that run side by side: with more of them members answer late on a small machine.
 const AT_ONCE: usize = 4;
-const CANARY: &str = "prod-us-east";
 const MEMBERS: [&str; 2] = [CANARY, "prod-us-west"];
 const NAMESPACES: [&str; 18] = [
     "union-back",
@@ -49,22 +46,14 @@ const NAMESPACES: [&str; 18] = [
 ];
 const IMAGE: &str = "{.spec.template.spec.containers[0].image}";
 
-/// The revisions of one case.
-macro_rules! revisions {
-    ($name:literal) => {
-        include_str!(concat!("real_life/", $name, ".yaml")).split("\n---\n").collect::<Vec<_>>()
-    };
-}
-
-fn kubectl(playground: &Playground, member: &str) -> Kubectl {
-    playground.member(member).unwrap().kubectl()
+/// The revisions in the file of one case.
+fn revisions_in(text: &str) -> Vec<&str> {
+    text.split("\n---\n").collect()
 }
 
 async fn on_members(playground: &Playground, yaml: &str) {
     let (stable, mut yaml) = ("/v1\nkind: MutatingAdmissionPolicy", yaml.to_owned());
-    if yaml.contains(stable)
-        && Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap().has_beta_mutating_policies()
-    {
+    if yaml.contains(stable) && assets().await.has_beta_mutating_policies() {
         yaml = yaml.replace(stable, "/v1beta1\nkind: MutatingAdmissionPolicy");
     }
     for member in MEMBERS {
@@ -79,14 +68,23 @@ async fn found(playground: &Playground, namespace: &str, object: &str, path: &st
     let mut all = Vec::new();
     for member in MEMBERS {
         let arguments = ["get", object, "-n", namespace, "-o", &path, "--ignore-not-found"];
-        all.push(kubectl(playground, member).ok(&arguments).await.unwrap());
+        all.push(on(playground, member, &arguments).await);
     }
     all
 }
 
+/// Waits until a JSON path finds this value in an object of each member.
+async fn until_found(playground: &Playground, namespace: &str, object: &str, path: &str, wanted: &str) {
+    eventually(&format!("{path} of {object} in {namespace} to be '{wanted}'"), || async {
+        let values = found(playground, namespace, object, path).await;
+        Ok(if values == [wanted; 2] { Ok(()) } else { Err(format!("{values:?}")) })
+    })
+    .await;
+}
+
 /// The specifications of objects on the canary.
 async fn specs(playground: &Playground, namespace: &str, kinds: &str) -> Vec<Value> {
-    let text = kubectl(playground, CANARY).ok(&["get", kinds, "-n", namespace, "-o", "json"]).await.unwrap();
+    let text = on(playground, CANARY, &["get", kinds, "-n", namespace, "-o", "json"]).await;
     let list: Value = serde_json::from_str(&text).unwrap();
     list["items"].as_array().unwrap().iter().map(|object| object["spec"].clone()).collect()
 }
@@ -97,8 +95,7 @@ async fn succeeds(playground: &Playground, name: &str, run: i64, revision: &str)
 
 async fn ends(playground: &Playground, (name, run): (&str, i64), revision: &str, phase: Phase) {
     apply(playground, revision).await;
-    let what = format!("to be {} in run {run}", phase.as_str());
-    until(playground, name, &what, |status| status.run == run && status.phase == Some(phase)).await;
+    until_run(playground, name, run, phase).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,8 +112,8 @@ async fn what_kubectl_applies_is_rolled_out_and_taken_back() {
         {"apiGroups": ["plant.example.com"], "resources": ["valves", "gates", "caches", "pumps"]},
         {"apiGroups": ["admissionregistration.k8s.io"], "resources": ["validatingwebhookconfigurations"]},
     ]);
-    let options = Options::new(folder.path(), 2, 1).named(&MEMBERS).with_cluster_manifests(everything);
-    let playground = up(options).await;
+    let options = Options::new(folder.path(), 2, 1).named(&MEMBERS);
+    let playground = up(Options { cluster_manifests: everything, ..options }).await;
     let names = NAMESPACES.iter().chain(&left_out::NAMESPACES).chain(&shared::NAMESPACES);
     let namespaces = names.map(|name| format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}"));
     on_members(&playground, &namespaces.collect::<Vec<_>>().join("\n---\n")).await;
@@ -158,7 +155,7 @@ async fn what_kubectl_applies_is_rolled_out_and_taken_back() {
 }
 
 async fn a_default_of_another_branch_does_not_keep_from_going_back(playground: &Playground) {
-    let revisions = revisions!("union-back");
+    let revisions = revisions_in(include_str!("real_life/union-back.yaml"));
     succeeds(playground, "union-back", 1, revisions[0]).await;
     let before = specs(playground, "union-back", "deployments").await;
     ends(playground, ("union-back", 2), revisions[1], Phase::RolledBack).await;
@@ -166,7 +163,7 @@ async fn a_default_of_another_branch_does_not_keep_from_going_back(playground: &
 }
 
 async fn a_default_of_another_branch_does_not_keep_from_going_on(playground: &Playground) {
-    for (run, revision) in (1..).zip(revisions!("union-forth")) {
+    for (run, revision) in (1..).zip(revisions_in(include_str!("real_life/union-forth.yaml"))) {
         succeeds(playground, "union-forth", run, revision).await;
     }
     let path = "{.spec.strategy}{.spec.template.spec.containers[0].env[*].value}";
@@ -175,7 +172,7 @@ async fn a_default_of_another_branch_does_not_keep_from_going_on(playground: &Pl
 
 async fn each_branch_of_a_union_leads_to_the_other_and_back(playground: &Playground) {
     const KINDS: &str = "deployments,statefulsets,services,ingresses,networkpolicies,poddisruptionbudgets,hpa";
-    let revisions = revisions!("branches");
+    let revisions = revisions_in(include_str!("real_life/branches.yaml"));
     succeeds(playground, "branches", 1, revisions[0]).await;
     let before = specs(playground, "branches", KINDS).await;
     ends(playground, ("branches", 2), revisions[1], Phase::RolledBack).await;
@@ -185,14 +182,14 @@ async fn each_branch_of_a_union_leads_to_the_other_and_back(playground: &Playgro
 }
 
 async fn replicas_that_are_left_out_stay(playground: &Playground) {
-    let revisions = revisions!("replicas");
+    let revisions = revisions_in(include_str!("real_life/replicas.yaml"));
     succeeds(playground, "replicas", 1, revisions[0]).await;
     succeeds(playground, "replicas", 2, revisions[1]).await;
     assert_eq!(found(playground, "replicas", "deployment/app", "{.spec.replicas}").await, ["6"; 2]);
     // Whoever scales it now is not undone.
     for member in MEMBERS {
         let scale = ["scale", "-n", "replicas", "deployment/app", "--replicas=7"];
-        kubectl(playground, member).ok(&scale).await.unwrap();
+        on(playground, member, &scale).await;
     }
     let next = revisions[1].replace("app:v1", "app:v2");
     succeeds(playground, "replicas", 3, &next).await;
@@ -200,7 +197,7 @@ async fn replicas_that_are_left_out_stay(playground: &Playground) {
 }
 
 async fn a_field_that_cannot_change_is_named_and_nothing_else_does(playground: &Playground) {
-    let revisions = revisions!("immutable");
+    let revisions = revisions_in(include_str!("real_life/immutable.yaml"));
     succeeds(playground, "immutable", 1, revisions[0]).await;
     apply(playground, revisions[1]).await;
     let message = until_waiting(playground, "immutable", "Refused").await.waiting_on.unwrap().message;
@@ -213,7 +210,7 @@ async fn a_field_that_cannot_change_is_named_and_nothing_else_does(playground: &
 }
 
 async fn objects_of_a_deleted_rollout_are_free(playground: &Playground) {
-    let revisions = revisions!("renamed");
+    let revisions = revisions_in(include_str!("real_life/renamed.yaml"));
     succeeds(playground, "cart", 1, revisions[0]).await;
     playground.kubectl().ok(&["delete", "csro", "cart", "--wait=true"]).await.unwrap();
     succeeds(playground, "basket", 1, revisions[1]).await;
@@ -221,29 +218,23 @@ async fn objects_of_a_deleted_rollout_are_free(playground: &Playground) {
 }
 
 async fn an_object_moves_to_another_version_of_its_kind(playground: &Playground) {
-    for (run, revision) in (1..).zip(revisions!("versions")) {
+    for (run, revision) in (1..).zip(revisions_in(include_str!("real_life/versions.yaml"))) {
         succeeds(playground, "versions", run, revision).await;
     }
     assert_eq!(found(playground, "versions", "gate/main", "{.spec.port} {.spec.policy}").await, ["2 deny"; 2]);
 }
 
 async fn configuration_stays_while_old_pods_name_it(playground: &Playground) {
-    let revisions = revisions!("pruned");
-    let old = async || found(playground, "pruned", "configmap/env-7f2k", "{.data.LEVEL}").await;
+    let revisions = revisions_in(include_str!("real_life/pruned.yaml"));
     succeeds(playground, "pruned", 1, revisions[0]).await;
     succeeds(playground, "pruned", 2, revisions[1]).await;
-    assert_eq!(old().await, ["info"; 2]);
+    assert_eq!(found(playground, "pruned", "configmap/env-7f2k", "{.data.LEVEL}").await, ["info"; 2]);
     succeeds(playground, "pruned", 3, revisions[2]).await;
-    wait_for("the old configuration to go", PATIENCE, || async {
-        let left = old().await;
-        Ok(if left == ["", ""] { Ok(()) } else { Err(format!("{left:?}")) })
-    })
-    .await
-    .unwrap();
+    until_found(playground, "pruned", "configmap/env-7f2k", "{.data.LEVEL}", "").await;
 }
 
 async fn a_change_goes_on_in_stages_or_goes_back_as_a_whole(playground: &Playground) {
-    let revisions = revisions!("stages");
+    let revisions = revisions_in(include_str!("real_life/stages.yaml"));
     let schema = "{.spec.versions[0].schema.openAPIV3Schema.properties.spec.properties}";
     succeeds(playground, "stages", 1, revisions[0]).await;
     succeeds(playground, "stages", 2, revisions[1]).await;
@@ -253,15 +244,13 @@ async fn a_change_goes_on_in_stages_or_goes_back_as_a_whole(playground: &Playgro
     assert_eq!(found(playground, "stages", "crd/valves.plant.example.com", schema).await, before);
     // This one can't be taken back, which is known before the next member gets it.
     apply(playground, revisions[3]).await;
-    let api: Api<RolloutAssignment> = Api::all(playground.member(CANARY).unwrap().client().await.unwrap());
-    wait_for("the canary to say that there is no way back", PATIENCE, || async {
-        let status = api.get("stages").await?.status.unwrap_or_default();
+    eventually("the canary to say that there is no way back", || async {
+        let status = assignment(playground, CANARY, "stages").await?.status.unwrap_or_default();
         let refusal = status.return_refusal.clone().unwrap_or_default();
         let is_said = refusal.contains("Valve stages/main") && refusal.contains("self >= oldSelf");
         Ok(if is_said { Ok(()) } else { Err(format!("{status:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     until_waiting(playground, "stages", "NoWayBack").await;
     let why = ["resume", "stages", "--why", "there is no need to go back"];
     playground.plugin().ok(&why).await.unwrap();
@@ -271,7 +260,7 @@ async fn a_change_goes_on_in_stages_or_goes_back_as_a_whole(playground: &Playgro
 async fn what_kubectl_had_applied_is_taken_over_or_comes_back(playground: &Playground) {
     on_members(playground, include_str!("real_life/kubectl.yaml")).await;
     let before = specs(playground, "kubectl", "deployments,horizontalpodautoscalers").await;
-    let revisions = revisions!("adopted");
+    let revisions = revisions_in(include_str!("real_life/adopted.yaml"));
     ends(playground, ("kubectl", 1), revisions[0], Phase::RolledBack).await;
     assert_eq!(specs(playground, "kubectl", "deployments,horizontalpodautoscalers").await, before);
     succeeds(playground, "kubectl", 2, revisions[1]).await;
@@ -284,13 +273,13 @@ async fn what_kubectl_had_applied_is_taken_over_or_comes_back(playground: &Playg
 async fn images_that_a_policy_rewrites_are_as_wanted(playground: &Playground) {
     on_members(playground, include_str!("real_life/mirrored-workload.yaml")).await;
     on_members(playground, include_str!("real_life/mirror.yaml")).await;
-    let revisions = revisions!("mirrored-images");
+    let revisions = revisions_in(include_str!("real_life/mirrored-images.yaml"));
     let images = async |object: &str| found(playground, "mirrored", object, IMAGE).await;
     ends(playground, ("mirrored-images", 1), revisions[0], Phase::RolledBack).await;
     assert!(images("deployment/checkout").await.iter().all(|image| image.ends_with("/checkout:v1")));
     succeeds(playground, "mirrored-images", 2, revisions[1]).await;
     assert_eq!(images("deployment/checkout").await, ["mirror.example.net/checkout:v3"; 2]);
-    let revisions = revisions!("mirrored-objects");
+    let revisions = revisions_in(include_str!("real_life/mirrored-objects.yaml"));
     succeeds(playground, "mirrored-objects", 1, revisions[0]).await;
     ends(playground, ("mirrored-objects", 2), revisions[1], Phase::RolledBack).await;
     assert_eq!(images("deployment/app").await, ["mirror.example.net/app:v1"; 2]);

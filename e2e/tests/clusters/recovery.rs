@@ -1,19 +1,16 @@
 //! The controllers lose everything: hub and members tell, nobody is sent back, and a person decides what
 //! nobody can know.
 
-use crate::common;
 use std::path::{Path, PathBuf};
 
-use crate::common::canary::{BAD, CANARY, checkout, fleet};
+use crate::common::canary::{checkout, fleet};
 use crate::common::{
-    V1, V2, V3, apply, checkouts, copy, members_with, only_ran, status, until, until_described, until_phase,
-    until_rolled_out, until_waiting, watch,
+    BAD, CANARY, V1, V2, V3, V4, apply, checkouts, controllers, copy, down, members_with, only_ran, status, until,
+    until_described, until_phase, until_rolled_out, until_waiting, watch,
 };
 use crds::{ClusterScopeRolloutStatus, Phase};
 use e2e::harness::{CHECKOUT, TestFolder};
 use e2e::playground::Playground;
-
-const V4: &str = "registry.example.com/checkout:v4";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_42_a_store_that_was_lost_is_learnt_anew_from_hub_and_members() {
@@ -24,7 +21,7 @@ async fn semantics_42_a_store_that_was_lost_is_learnt_anew_from_hub_and_members(
     after_folders_were_put_back(&playground, folder.path()).await;
     in_the_middle_of_a_good_run(&playground).await;
     resumed_it_goes_on_and_aborted_it_goes_back(&playground).await;
-    common::down(playground).await;
+    down(playground).await;
 }
 
 /// It stays rolled back, and its revision in quarantine.
@@ -59,26 +56,26 @@ async fn after_a_success(playground: &Playground) {
 /// Nobody said that the store went back; the hub and the members know of a run that it doesn't.
 async fn after_folders_were_put_back(playground: &Playground, folder: &Path) {
     let kept = folder.join("kept");
-    stop_controllers(playground).await;
-    for id in ids(playground) {
+    controllers::stop_all(playground).await;
+    for id in controllers::ids(playground) {
         copy(&data(playground, &id), &kept.join(&id));
     }
-    start_controllers(playground).await;
+    controllers::start_all(playground).await;
     apply(playground, &checkout(V3, 1)).await;
     until(playground, "checkout", "to begin the third run", |status| status.run == 3).await;
     let before = until_phase(playground, "checkout", Phase::Succeeded).await;
-    let (ran, epoch) = (checkouts(playground).await, epoch(playground).await);
+    let (ran, epoch) = (checkouts(playground).await, controllers::epoch(playground).await);
     let watches = watch(playground).await;
-    stop_controllers(playground).await;
-    for id in ids(playground) {
+    controllers::stop_all(playground).await;
+    for id in controllers::ids(playground) {
         std::fs::remove_dir_all(data(playground, &id)).unwrap();
         copy(&kept.join(&id), &data(playground, &id));
     }
-    start_controllers(playground).await;
+    controllers::start_all(playground).await;
     until_adopted(playground, &before).await;
     let after = until_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((after.run, after.accepted_revision), (3, before.accepted_revision));
-    assert!(self::epoch(playground).await > epoch, "or members would take none of its orders");
+    assert!(controllers::epoch(playground).await > epoch, "or members would take none of its orders");
     assert_eq!(checkouts(playground).await, ran, "nobody was touched");
     only_ran(watches, |_| V3);
 }
@@ -113,42 +110,15 @@ async fn resumed_it_goes_on_and_aborted_it_goes_back(playground: &Playground) {
 
 /// Every controller is stopped, all that it has on its disk is deleted, and it is started again.
 async fn lose_store(playground: &Playground) {
-    stop_controllers(playground).await;
-    for id in ids(playground) {
+    controllers::stop_all(playground).await;
+    for id in controllers::ids(playground) {
         std::fs::remove_dir_all(data(playground, &id)).unwrap();
     }
-    start_controllers(playground).await;
-}
-
-async fn stop_controllers(playground: &Playground) {
-    for id in ids(playground) {
-        playground.stop_part(&id).await.unwrap();
-    }
-}
-
-async fn start_controllers(playground: &Playground) {
-    // None of them is ready without the others.
-    for id in ids(playground) {
-        playground.launch_part(&id).await.unwrap();
-    }
-    for id in ids(playground) {
-        playground.start_part(&id).await.unwrap();
-    }
-}
-
-fn ids(playground: &Playground) -> Vec<String> {
-    playground.controllers().into_iter().map(|(id, _)| id).collect()
+    controllers::start_all(playground).await;
 }
 
 fn data(playground: &Playground, controller: &str) -> PathBuf {
     playground.slot(controller).unwrap().dir.join("data/store")
-}
-
-/// The epoch that the hub keeps.
-async fn epoch(playground: &Playground) -> i64 {
-    let arguments =
-        ["get", "configmap", "-A", "-o", "jsonpath={.items[?(@.metadata.name==\"rollout-epoch\")].data.epoch}"];
-    playground.kubectl().ok(&arguments).await.unwrap().trim().parse().unwrap()
 }
 
 /// Waits until the new store knows of this run, which is over. An earlier one was adopted before, and the next payload

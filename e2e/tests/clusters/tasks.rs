@@ -6,7 +6,7 @@ use e2e::harness::TestFolder;
 use e2e::playground::Options;
 
 use crate::common::pages::{Shell, blocks};
-use crate::common::{down, members_with, up};
+use crate::common::{assert_says, down, members_with, up};
 
 /// The pages in the order in which they are read, and the tag that every member runs after each.
 const PAGES: [(&str, &str); 4] =
@@ -28,8 +28,6 @@ async fn each_command_of_the_pages_about_tasks_works_as_it_is_printed() {
         let image = format!("registry.example.com/checkout:{tag}");
         assert_eq!(members_with(&playground, &image).await.len(), 2, "after {name}: {said}");
     }
-    for words in ["success-rate", "taken back", "RolledBack", "Approval", "looked at the canary"] {
-        assert!(said.contains(words), "nothing says \"{words}\": {said}");
-    }
+    assert_says(&said, &["success-rate", "taken back", "RolledBack", "Approval", "looked at the canary"]);
     down(playground).await;
 }

@@ -6,7 +6,7 @@ use e2e::kubectl::{Kubectl, Output};
 use e2e::playground::{Options, Playground};
 use serde_json::{Value, json};
 
-use crate::common::{V1, V2, apply, down, rollout, until_image, until_phase, until_waiting, up};
+use crate::common::{V1, V2, apply, down, kubectl, rollout, until_image, until_phase, until_waiting, up};
 
 const MEMBER: &str = "prod-us-east";
 /// The account of the controllers, and that of the agent.
@@ -76,7 +76,7 @@ async fn semantics_44_a_team_has_its_own_rollouts_and_no_others() {
     let playground = up(Options::new(folder.path(), 1, 1).named(&[MEMBER])).await;
     let hub = playground.kubectl();
     hub.apply_server_side(&format!("{PEOPLE}{}{}", team("ann", "shop"), team("ben", "pay"))).await.unwrap();
-    let member = playground.member(MEMBER).unwrap().kubectl();
+    let member = kubectl(&playground, MEMBER);
     let pay = e2e::playground::samples::workloads("v1")
         .replace("name: shop", "name: pay")
         .replace("namespace: shop", "namespace: pay");
@@ -211,7 +211,7 @@ async fn accounts_do_no_more_than_they_must(playground: &Playground) {
         refused(&as_person(&hub, account, arguments, action).await, "forbidden");
     }
 
-    let member = playground.member(MEMBER).unwrap().kubectl();
+    let member = kubectl(playground, MEMBER);
     let evil = [
         r#"[{"op":"add","path":"/spec/template/spec/volumes","value":[{"name":"r","hostPath":{"path":"/"}}]}]"#,
         r#"[{"op":"add","path":"/spec/template/spec/hostPID","value":true}]"#,

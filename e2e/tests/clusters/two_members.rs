@@ -3,17 +3,16 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::common::{
-    PATIENCE, V1, V2, V3, apply, checkouts, down, meddle, members_with, rollout, until_described, until_image,
-    until_phase, until_waiting, up,
+    EAST, V1, V2, V3, WEST, apply, assert_says, checkouts, controllers, down, eventually, kubectl, meddle,
+    members_with, rollout, rollout_of, until_described, until_image, until_none_left, until_phase, until_waiting, up,
 };
 use crds::{Phase, millis_from_time};
-use e2e::harness::{self, CHECKOUT, EDGE, LEDGER, TestFolder, WatchedWorkload, wait_for};
+use e2e::harness::{self, CHECKOUT, EDGE, LEDGER, TestFolder, WatchedWorkload};
 use e2e::playground::{Options, Playground};
 
-const EAST: &str = "prod-us-east";
-const WEST: &str = "prod-us-west";
 /// Of the fragment's first step.
 const PAUSE_MILLIS: i64 = 20_000;
+const HALF_FIRST: &str = "{canary: {steps: [{setWeight: 50}]}}";
 
 /// The fragment of DESIGN section 1 with a name and a workload; pause and soak are shortened, for a test has no 5
 /// minutes.
@@ -61,8 +60,7 @@ async fn what_can_not_start_says_why(playground: &Playground) {
     let status = until_waiting(playground, "no-payload", "NoPayload").await;
     assert_eq!(status.phase, Some(Phase::Pending));
 
-    let missing =
-        rollout("missing", "targetClusters: [prod-us-east, prod-mars]", V3, "{canary: {steps: [{setWeight: 50}]}}");
+    let missing = rollout("missing", "targetClusters: [prod-us-east, prod-mars]", V3, HALF_FIRST);
     apply(playground, &missing).await;
     let status = until_waiting(playground, "missing", "TargetMissing").await;
     assert!(status.waiting_on.unwrap().message.contains("prod-mars"));
@@ -88,11 +86,11 @@ async fn the_pause_ends_on_its_deadline_though_the_leader_is_killed(playground: 
     let leader = playground.leader().await.unwrap();
     let id = leader.id.unwrap();
     playground.kill_part(&id).await.unwrap();
-    let successor = wait_for("another leader", PATIENCE, || async {
+    eventually("another leader", || async {
         let now = playground.leader().await?;
         Ok(if now.term > leader.term && now.id.as_ref() != Some(&id) { Ok(now) } else { Err(format!("{now:?}")) })
-    });
-    successor.await.unwrap();
+    })
+    .await;
     assert!(now_millis() < deadline, "the takeover took longer than the pause: nothing can be said about it");
     assert_eq!(members_with(playground, V2).await, [EAST]);
     until_image(playground, WEST, V2).await;
@@ -136,9 +134,7 @@ async fn sleep_until(millis: i64) {
 async fn kubectl_tells_the_story(playground: &Playground) {
     let table = playground.kubectl().ok(&["get", "csro", "fragment"]).await.unwrap();
     let row = table.lines().nth(1).unwrap();
-    for word in ["fragment", "Succeeded", "3/3", "100", "2/2"] {
-        assert!(row.contains(word), "no {word} in:\n{table}");
-    }
+    assert_says(row, &["fragment", "Succeeded", "3/3", "100", "2/2"]);
     let words = ["RunStarted", "StepStarted", "PauseStarted", "SoakStarted", "Succeeded", "2 members healthy"];
     let text = until_described(playground, "fragment", &words).await;
     assert!(text.contains("step 2 of 3"), "each step has its own event:\n{text}");
@@ -149,31 +145,22 @@ async fn kubectl_tells_the_story(playground: &Playground) {
 }
 
 async fn an_agent_without_any_controller_keeps_its_workload(playground: &Playground) {
-    let controllers: Vec<String> = playground.controllers().into_iter().map(|(id, _)| id).collect();
-    for id in &controllers {
-        playground.stop_part(id).await.unwrap();
-    }
+    controllers::stop_all(playground).await;
     let agent = format!("{EAST}/agent");
     playground.stop_part(&agent).await.unwrap();
     meddle(playground, EAST, V1).await;
     // It gets ready by its own cluster alone.
     playground.start_part(&agent).await.unwrap();
     until_image(playground, EAST, V2).await;
-    for id in &controllers {
-        playground.launch_part(id).await.unwrap();
-    }
-    for id in &controllers {
-        playground.start_part(id).await.unwrap();
-    }
+    controllers::start_all(playground).await;
     // What the store kept is what a controller says that knows nothing else.
-    let (_, url) = playground.controllers().remove(0);
-    wait_for("the rollout from the store", PATIENCE, || async {
+    let url = controllers::url(playground);
+    eventually("the rollout from the store", || async {
         let rollouts: serde_json::Value = reqwest::get(format!("{url}/api/v1/rollouts")).await?.json().await?;
         let found = rollouts[0]["name"] == "fragment" && rollouts[0]["phase"] == "Succeeded";
         Ok(if found && rollouts[0]["counts"]["healthy"] == 2 { Ok(()) } else { Err(rollouts.to_string()) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 async fn a_new_image_in_mid_run_supersedes(playground: &Playground) {
@@ -196,18 +183,10 @@ async fn deletion_changes_no_workload(playground: &Playground) {
     // An agent that is away delays nothing.
     playground.stop_part(&format!("{WEST}/agent")).await.unwrap();
     playground.kubectl().ok(&["delete", "csro", "fragment", "--timeout=60s"]).await.unwrap();
-    let gone = || async {
-        let left = playground.member(EAST)?.kubectl().ok(&["get", "roas", "-o", "name"]).await?;
-        Ok(if left.trim().is_empty() { Ok(()) } else { Err(left) })
-    };
-    wait_for("the assignment to be withdrawn", PATIENCE, gone).await.unwrap();
+    until_none_left(&kubectl(playground, EAST), "roas").await;
     assert_eq!(checkouts(playground).await, before);
     playground.start_part(&format!("{WEST}/agent")).await.unwrap();
-    let gone = || async {
-        let left = playground.member(WEST)?.kubectl().ok(&["get", "roas", "-o", "name"]).await?;
-        Ok(if left.trim().is_empty() { Ok(()) } else { Err(left) })
-    };
-    wait_for("the late withdrawal", PATIENCE, gone).await.unwrap();
+    until_none_left(&kubectl(playground, WEST), "roas").await;
     assert_eq!(checkouts(playground).await, before);
 }
 
@@ -215,16 +194,8 @@ async fn other_kinds_roll_out_too(playground: &Playground) {
     for (kind, watched) in [("StatefulSet", LEDGER), ("DaemonSet", EDGE)] {
         let name = watched.name;
         let image = format!("registry.example.com/{name}:v2");
-        let manifest = format!(
-            "apiVersion: rollout.example.com/v1alpha1
-kind: ClusterScopeRollout
-metadata: {{name: {name}}}
-spec:
-  clusterSelector: {{matchLabels: {{env: prod}}}}
-  workload: {{kind: {kind}, namespace: shop, name: {name}, images: {{app: \"{image}\"}}}}
-  rolloutStrategy: {{canary: {{steps: [{{setWeight: 50}}]}}}}
-"
-        );
+        let payload = format!("workload: {{kind: {kind}, namespace: shop, name: {name}, images: {{app: '{image}'}}}}");
+        let manifest = rollout_of(name, "clusterSelector: {matchLabels: {env: prod}}", &payload, HALF_FIRST);
         apply(playground, &manifest).await;
         until_phase(playground, name, Phase::Succeeded).await;
         let views = harness::views(&playground.member_clients().await.unwrap(), watched).await.unwrap();
@@ -244,20 +215,12 @@ spec:
       containers: [{name: left, image: 'left:v1'}, {name: right, image: 'right:v1'}]
 ";
     for member in [EAST, WEST] {
-        let output = playground.member(member).unwrap().kubectl().apply(pair).await.unwrap();
+        let output = kubectl(playground, member).apply(pair).await.unwrap();
         assert!(output.success, "{}", output.stderr);
     }
     let rollout = |images: &str| {
-        format!(
-            "apiVersion: rollout.example.com/v1alpha1
-kind: ClusterScopeRollout
-metadata: {{name: pair}}
-spec:
-  targetClusters: [{EAST}, {WEST}]
-  workload: {{kind: Deployment, namespace: shop, name: pair, images: {images}}}
-  rolloutStrategy: {{canary: {{steps: [{{setWeight: 50}}]}}}}
-"
-        )
+        let payload = format!("workload: {{kind: Deployment, namespace: shop, name: pair, images: {images}}}");
+        rollout_of("pair", &format!("targetClusters: [{EAST}, {WEST}]"), &payload, HALF_FIRST)
     };
     apply(playground, &rollout("{left: 'left:v2', right: 'right:v2'}")).await;
     until_phase(playground, "pair", Phase::Succeeded).await;

@@ -2,11 +2,11 @@
 
 use crate::common::story::{Story, lose};
 use crate::common::{
-    PATIENCE, V1, V2, V3, apply, checkouts, down, members_with, rollout, until, until_described, until_image,
-    until_phase, up,
+    V1, V2, V3, apply, checkouts, down, eventually, kubectl, members_with, on, rollout, until, until_described,
+    until_image, until_none_left, until_phase, up,
 };
 use crds::{ClusterScopeRolloutStatus, Phase};
-use e2e::harness::{CHECKOUT, TestFolder, wait_for};
+use e2e::harness::{CHECKOUT, TestFolder};
 use e2e::image_watch::ImageWatch;
 use e2e::playground::{Options, Playground};
 
@@ -51,12 +51,11 @@ async fn an_order_that_was_rolled_back_never_reaches_a_member_that_was_away(play
     until(playground, ROLLOUT, "to have told the first member", |status| status.counts.assigned == 1).await;
     playground.kill_part(&format!("{SECOND}/agent")).await.unwrap();
     playground.start_part(&format!("{FIRST}/kwok")).await.unwrap();
-    wait_for("the second member to be told", PATIENCE, || async {
+    eventually("the second member to be told", || async {
         let orders = Story::of(playground, ROLLOUT, 1).await?.orders;
         Ok(if orders[SECOND] == ["Observe", "Apply"] { Ok(()) } else { Err(format!("{orders:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     playground.member(SECOND).unwrap().stop().await;
 
     // Silent, it leaves its place to the third one, which fails.
@@ -110,15 +109,10 @@ async fn a_member_that_is_away_delays_no_deletion(playground: &Playground) {
     until(playground, ROLLOUT, "to miss the second member", |status| status.counts.unreachable == 1).await;
     playground.kubectl().ok(&["delete", "csro", ROLLOUT, "--timeout=30s"]).await.unwrap();
     playground.member(SECOND).unwrap().start().await.unwrap();
-    let assignments = || async { playground.member(SECOND)?.kubectl().ok(&["get", "roas", "-o", "name"]).await };
-    assert!(!assignments().await.unwrap().is_empty(), "its order is still there");
+    let assignments = on(playground, SECOND, &["get", "roas", "-o", "name"]).await;
+    assert!(!assignments.is_empty(), "its order is still there");
     playground.start_part(&format!("{SECOND}/agent")).await.unwrap();
-    wait_for("the late withdrawal", PATIENCE, || async {
-        let left = assignments().await?;
-        Ok(if left.trim().is_empty() { Ok(()) } else { Err(left) })
-    })
-    .await
-    .unwrap();
+    until_none_left(&kubectl(playground, SECOND), "roas").await;
     assert_eq!(members_with(playground, V3).await.len(), 3, "a deletion changes no workload");
 }
 

@@ -1,11 +1,10 @@
 //! A Prometheus that hangs, refuses, or answers what is no answer: nothing of that passes or fails, each is named, and
 //! each is over by itself. What misbehaves is a proxy in front of a real one.
 
-use crate::common;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{apply, members_with, rollout, until, until_described, until_phase, up};
+use crate::common::{apply, down, members_with, rollout, until, until_described, until_phase, up};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -123,7 +122,7 @@ async fn semantics_27_what_is_no_answer_neither_passes_nor_fails_is_named_and_ov
     apply(&playground, &checkout("{interval: 5}")).await;
     let done = until_phase(&playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (2, 0));
-    common::down(playground).await;
+    down(playground).await;
 }
 
 fn checkout(analysis: &str) -> String {

@@ -1,7 +1,5 @@
 //! Expressions that people use with Flux, and such as nobody should.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::{Duration, Instant};
 
 use serde_json::json;

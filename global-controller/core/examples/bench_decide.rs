@@ -122,8 +122,7 @@ impl Fleet {
     /// The time of the median decision in the wave, then that of each part.
     fn run(mut self) -> Vec<Duration> {
         while self.decide() {}
-        while self.state.run().is_some_and(|run| !run.is_over()) {
-            let member = self.told.pop_front().expect("a run that is not over waits for somebody");
+        while let Some(member) = self.told.pop_front() {
             self.obey(member);
             while self.decide() {}
         }

@@ -299,18 +299,18 @@ pub(crate) fn facts(
         add(fact, hold.message(name));
     }
     let Some(waiting) = waiting else { return facts };
-    let text = waiting.message(name);
+    let text = || waiting.message(name);
     match waiting {
-        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => add(Fact::of(AlertKind::GateFailed, current), text),
+        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => add(Fact::of(AlertKind::GateFailed, current), text()),
         WaitingOn::RollbackIncomplete { .. } => {
             facts.retain(|fact, _| fact.kind != AlertKind::RolledBack);
-            facts.insert(Fact::of(AlertKind::RollbackIncomplete, current), text);
+            facts.insert(Fact::of(AlertKind::RollbackIncomplete, current), text());
         }
         WaitingOn::MemberUnreachable { .. } => {}
         // That of the latest run is told by that it was rolled back.
         WaitingOn::Quarantined { .. } if current.is_some_and(Run::is_rolled_back) => {}
         holds if holds.holds() => {
-            add(Fact { reason: Some(holds.reason().to_owned()), ..Fact::of(AlertKind::Held, current) }, text);
+            add(Fact { reason: Some(holds.reason().to_owned()), ..Fact::of(AlertKind::Held, current) }, text());
         }
         _ => {}
     }

@@ -31,8 +31,7 @@ use std::collections::BTreeSet;
 
 use crds::IfMissing;
 
-use draft::Draft;
-use explain::Leftover;
+use draft::{Draft, Leftover};
 pub(crate) use fit::new_run;
 
 use crate::campaign::Which;
@@ -82,15 +81,10 @@ impl Decider {
         let known =
             self.0.take().filter(|known| known.decided.0 == state.header.decisions && inputs.now >= known.decided.1);
         let after_news = match (news, known) {
-            (News::Reports(mut news), Some(Memory { order, leftover, .. })) => {
-                let Leftover { findings, news: left, unsettled } = leftover;
-                news.extend(left);
-                let mut draft = Draft::after(state, &inputs, findings, (news, unsettled));
+            (News::Reports(news), Some(Memory { order, leftover, .. })) => {
+                let mut draft = Draft::after(state, &inputs, leftover, news);
                 let order = take_steps(&mut draft, Some(order));
-                // With the end of a run everybody matters again: those who joined too late for it, and those who catch
-                // up.
-                let goes_on = draft.state.run().is_some_and(|run| !run.is_over());
-                goes_on.then_some((draft, order))
+                (!concerns_everybody(&draft)).then_some((draft, order))
             }
             _ => None,
         };
@@ -99,23 +93,30 @@ impl Decider {
             let order = take_steps(&mut draft, None);
             (draft, order)
         });
+        let order = order.filter(|_| is_calm(&draft));
         let (decision, mut leftover) = explain::explain(draft, state);
         // Its commit changes their records and assignments.
         leftover.news.extend(decision.commands.iter().filter_map(member_of).chain(&decision.changed_members).cloned());
         let decided = (decision.state.header.decisions, inputs.now);
-        let is_calm = is_calm(&decision.state, &inputs);
-        self.0 = order.filter(|_| is_calm).map(|order| Memory { decided, order, leftover });
+        self.0 = order.map(|order| Memory { decided, order, leftover });
         decision
     }
 }
 
-/// True if a run is on its way, or back, and nothing but reports can matter next.
-fn is_calm(state: &RolloutState, inputs: &Inputs) -> bool {
+/// True if reports have led to something that needs a look at all members: the end of the run, after which those matter
+/// who joined too late for it, or the begin of a catch-up.
+fn concerns_everybody(draft: &Draft<'_>) -> bool {
+    draft.has_ended() || fit::has_newcomers(draft, draft.news.iter().flatten().chain(&draft.changed))
+}
+
+/// True if nothing but reports can matter next.
+fn is_calm(draft: &Draft<'_>) -> bool {
+    let Draft { state, inputs, .. } = draft;
     let wanted = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
     let skips = wanted.is_some_and(|payload| payload.content.if_missing() == IfMissing::Skip);
-    let under_way = !skips && state.run().is_some_and(|run| !run.is_over());
+    let is_steady = state.run().is_some() && !draft.has_ended() && state.catch_up.is_none() && !skips;
     let undisturbed = inputs.actions.is_empty() && inputs.hub.rewound.is_none();
-    under_way && undisturbed && state.header.hold.is_none() && state.header.contested_with.is_empty()
+    is_steady && undisturbed && state.header.hold.is_none() && state.header.contested_with.is_empty()
 }
 
 fn member_of(command: &Command) -> Option<&String> {
@@ -205,7 +206,7 @@ fn go_on(draft: &mut Draft<'_>, rollout: &Rollout) -> Option<Order> {
     draft.more |= fit::has_newcomers(draft, &ours.members);
     claims::release_unneeded(draft, rollout, &order);
     // Else there is more to be done about everybody.
-    let is_complete = !is_left && !draft.more;
+    let is_complete = !is_left && !draft.more && !claims::holds_dropped(draft, rollout);
     tell_latest(draft, rollout);
     is_complete.then_some(order)
 }

@@ -60,7 +60,7 @@ pub(crate) const NO_REQUESTS: &str =
     "no metric is checked: nothing in the payload serves requests, so a pause is a timer over healthy members";
 
 /// The part of the controller's configuration that is about gates.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GateSettings {
     /// The mode that decides how a pause ends while no source is configured.
@@ -101,20 +101,7 @@ pub struct GateDefaults {
     pub success_rate: DefaultRate,
 }
 
-/// The settings of a controller whose configuration says nothing: no source, and the names of metrics that many
-/// services use.
-impl Default for GateSettings {
-    fn default() -> Self {
-        Self {
-            when_unconfigured: GateMode::Hold,
-            sources: Vec::new(),
-            namespaces: BTreeMap::new(),
-            allowed_origins: Vec::new(),
-            success_rate: DefaultRate::default(),
-        }
-    }
-}
-
+/// The success rate where the configuration says nothing, by the names of metrics that many services use.
 impl Default for DefaultRate {
     fn default() -> Self {
         let good = r#"sum(increase(http_requests_total{cluster="{{cluster}}",code!~"5.."}[{{window}}])) or vector(0)"#;

@@ -13,7 +13,7 @@ use crate::{Millis, OnConflict, Run};
 /// The durable facts about one member of a rollout.
 // Each is a fact of its own, as it was last seen.
 #[allow(clippy::struct_excessive_bools)]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRecord {
     /// Number of the run that `stage` speaks of.
@@ -104,9 +104,10 @@ pub enum Silence {
 }
 
 /// Tells if this rollout has changed a member since the rollout last succeeded or was rolled back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TouchState {
     /// The rollout has certainly not changed the member: a newer observation replaces `previous`.
+    #[default]
     No,
     /// The first `Apply` is out, and the agent may still answer that it applied nothing.
     Perhaps,
@@ -115,10 +116,11 @@ pub enum TouchState {
 }
 
 /// The stage of a member in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "name")]
 pub enum MemberStage {
     /// The member was not told anything in this run.
+    #[default]
     Planned,
     /// The member was told to report what it runs.
     Observing,
@@ -164,25 +166,7 @@ fn is_zero(time: &Millis) -> bool {
 impl MemberRecord {
     /// The record of a member that was never told anything.
     pub fn new(run: i64) -> Self {
-        Self {
-            run,
-            stage: MemberStage::Planned,
-            previous: None,
-            touched: TouchState::No,
-            containers: BTreeSet::new(),
-            silence: Silence::None,
-            ready_since: None,
-            failed_in: 0,
-            standing: Standing::default(),
-            told_at: 0,
-            tried_at: 0,
-            idle: false,
-            arrived_at: None,
-            arrived_before: None,
-            drifted: false,
-            partial: false,
-            awaits_owner: false,
-        }
+        Self { run, ..Self::default() }
     }
 
     /// True if the member was told to apply in some run, and no report has said that it was ever healthy there.

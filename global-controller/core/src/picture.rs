@@ -17,6 +17,7 @@ pub(crate) struct Picture<'a> {
     latest: OnceCell<Option<Tally>>,
     catch_up: OnceCell<Option<Tally>>,
     returns: OnceCell<Returns>,
+    is_for_decision: bool,
 }
 
 /// The findings about the members of a rollout, to be used again while they are still true.
@@ -30,20 +31,27 @@ pub(crate) struct Findings {
 impl<'a> Picture<'a> {
     /// A picture for which nothing was found out yet.
     pub fn new(state: &'a RolloutState, inputs: &'a Inputs) -> Self {
-        Self { state, inputs, latest: OnceCell::new(), catch_up: OnceCell::new(), returns: OnceCell::new() }
+        Self {
+            state,
+            inputs,
+            latest: OnceCell::new(),
+            catch_up: OnceCell::new(),
+            returns: OnceCell::new(),
+            is_for_decision: false,
+        }
     }
 
-    /// A picture with what was found out already.
-    pub fn with(state: &'a RolloutState, inputs: &'a Inputs, findings: Findings) -> Self {
+    /// A picture for a decision, with what that has found out already.
+    pub fn for_decision(state: &'a RolloutState, inputs: &'a Inputs, findings: Findings) -> Self {
         let Findings { latest, catch_up, returns } = findings;
         let tally = |known: Option<Tally>| known.map_or_else(OnceCell::new, |tally| OnceCell::from(Some(tally)));
         let returns = returns.map_or_else(OnceCell::new, OnceCell::from);
-        Self { state, inputs, latest: tally(latest), catch_up: tally(catch_up), returns }
+        Self { state, inputs, latest: tally(latest), catch_up: tally(catch_up), returns, is_for_decision: true }
     }
 
     /// All that was found out.
     pub fn into_findings(self) -> Findings {
-        let Self { state: _, inputs: _, latest, catch_up, returns } = self;
+        let Self { latest, catch_up, returns, .. } = self;
         Findings {
             latest: latest.into_inner().flatten(),
             catch_up: catch_up.into_inner().flatten(),
@@ -71,10 +79,16 @@ impl<'a> Picture<'a> {
         self.tally(Which::Latest).map_or(0, |tally| tally.count(place))
     }
 
+    /// The list of so many members that are on their way as planned; for a decision only their number. A decision
+    /// announces nothing about them, and their names would cost more than all else that it does.
+    pub fn as_planned<T>(&self, total: usize, list: impl FnOnce() -> ShortList<T>) -> ShortList<T> {
+        if self.is_for_decision { ShortList { first: Vec::new(), total } } else { list() }
+    }
+
     /// Members of a campaign in a place.
     pub fn names(&self, which: Which, place: Place) -> ShortList<String> {
         let Some(tally) = self.tally(which) else { return ShortList::default() };
-        let first = tally.in_place(place).take(ShortList::<String>::MOST).cloned().collect();
+        let first = tally.roster.in_place(place).take(ShortList::<String>::MOST).cloned().collect();
         ShortList { first, total: tally.count(place) }
     }
 
@@ -94,7 +108,7 @@ impl<'a> Picture<'a> {
 
     /// Touched members on their way back.
     pub fn returning_names(&self, way: Way) -> ShortList<String> {
-        let first = self.returns().in_place(way).take(ShortList::<String>::MOST).cloned().collect();
+        let first = self.returns().roster.in_place(way).take(ShortList::<String>::MOST).cloned().collect();
         ShortList { first, total: self.returns().count(way) }
     }
 

@@ -39,7 +39,8 @@ impl Way {
 /// `MemberCluster` is gone are left out: there is nobody to tell.
 #[derive(Clone, Debug)]
 pub(crate) struct Returns {
-    roster: Roster<Way>,
+    /// The members by their places.
+    pub roster: Roster<Way>,
     planned: Arc<Vec<String>>,
     deadline_millis: Millis,
     settled_run: i64,
@@ -91,34 +92,9 @@ impl Returns {
         self.roster.count(way)
     }
 
-    /// The members in a place.
-    pub fn in_place(&self, way: Way) -> impl Iterator<Item = &String> {
-        self.roster.names(way)
-    }
-
-    /// Names of the members in a place.
-    pub fn names(&self, way: Way) -> Vec<String> {
-        self.in_place(way).cloned().collect()
-    }
-
-    /// The first member in any of these places, from a position on, with its own position.
-    pub fn next_in(&self, ways: &[Way], from: usize) -> Option<(usize, String)> {
-        self.roster.next_in(ways, from)
-    }
-
     /// The number of all members that are touched.
     pub fn total(&self) -> usize {
         Way::ALL.iter().map(|way| self.count(*way)).sum()
-    }
-
-    /// Members whose place has changed by time alone until now.
-    pub fn due_until(&self, now: Millis) -> impl Iterator<Item = &String> {
-        self.roster.due_until(now)
-    }
-
-    /// The next deadline of a return.
-    pub fn next_deadline(&self) -> Option<Millis> {
-        self.roster.next_due()
     }
 }
 

@@ -68,8 +68,13 @@ impl<P: Copy + Ord> Roster<P> {
     }
 
     /// The members in a place, in their order.
-    pub fn names(&self, place: P) -> impl Iterator<Item = &String> {
+    pub fn in_place(&self, place: P) -> impl Iterator<Item = &String> {
         self.groups.get(&place).into_iter().flatten().filter_map(|position| self.names.get(*position))
+    }
+
+    /// Copies of the names of the members in a place, in their order.
+    pub fn names(&self, place: P) -> Vec<String> {
+        self.in_place(place).cloned().collect()
     }
 
     /// The first member in any of these places, from a position on, with its own position.
@@ -101,7 +106,7 @@ mod tests {
         for position in [2, 0, 1] {
             roster.set(position, Some('x'), Some(10 - i64::try_from(position).unwrap_or(0)));
         }
-        assert_eq!(roster.names('x').collect::<Vec<_>>(), ["c", "a", "d"]);
+        assert_eq!(roster.names('x'), ["c", "a", "d"]);
         assert_eq!((roster.next_due(), roster.due_until(9).collect::<Vec<_>>()), (Some(8), vec![&names[2], &names[1]]));
         roster.set(2, Some('y'), None);
         roster.set(1, None, None);

@@ -69,7 +69,8 @@ pub(crate) enum Place {
 /// The members of a campaign whose waves have begun, each in one place.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
-    roster: Roster<Place>,
+    /// The members by their places, in the plan's order.
+    pub roster: Roster<Place>,
     weights: Vec<Weight>,
     basis: Basis,
     /// Members that were told to run the revision.
@@ -166,16 +167,6 @@ impl Tally {
         self.roster.count(place)
     }
 
-    /// The members in a place, in the plan's order.
-    pub fn in_place(&self, place: Place) -> impl Iterator<Item = &String> {
-        self.roster.names(place)
-    }
-
-    /// Names of the members in a place, in the plan's order.
-    pub fn names(&self, place: Place) -> Vec<String> {
-        self.in_place(place).cloned().collect()
-    }
-
     /// The next member that may have to be asked what it runs, from a position in the plan on, with its own position.
     pub fn next_to_ask(&self, from: usize) -> Option<(usize, String)> {
         let places = [
@@ -191,21 +182,6 @@ impl Tally {
             Place::GoingBack,
         ];
         self.roster.next_in(&places, from)
-    }
-
-    /// The place of a member in the plan, if its wave has begun.
-    pub fn position(&self, name: &str) -> Option<usize> {
-        self.roster.position(name)
-    }
-
-    /// Members whose place has changed by time alone until now.
-    pub fn due_until(&self, now: Millis) -> impl Iterator<Item = &String> {
-        self.roster.due_until(now)
-    }
-
-    /// The time at which the next deadline passes, if nothing is heard until then.
-    pub fn next_deadline(&self) -> Option<Millis> {
-        self.roster.next_due()
     }
 
     /// True if a member is in a state in which no further member is touched.

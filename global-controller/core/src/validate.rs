@@ -9,6 +9,7 @@ mod overrides;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use crds::{
     ClusterScopeRollout, ClusterSelector, IntOrPercent, OnDrift, RolloutStrategy, SelectorOperator, WaveOrder,
@@ -171,10 +172,10 @@ fn check_targets(targets: &[String], selector: Option<&ClusterSelector>, problem
         "",
         "name at least one member, or give a clusterSelector",
     );
-    problems.require(
-        targets.len() <= MAX_TARGETS,
+    problems.count(
         field,
-        &targets.len().to_string(),
+        targets.len(),
+        0..=MAX_TARGETS,
         "must name at most 512 members; larger fleets use clusterSelector",
     );
     let mut seen = BTreeSet::new();
@@ -197,7 +198,7 @@ fn check_selector(field: &str, selector: &ClusterSelector, problems: &mut Proble
         "an empty clusterSelector selects nothing on purpose; for all members write matchExpressions: [{key: rollout.example.com/member, operator: Exists}]",
     );
     let most = match_labels.len().max(match_expressions.len());
-    problems.require(most <= MAX_REQUIREMENTS, field, &most.to_string(), "must have at most 32 requirements");
+    problems.count(field, most, 0..=MAX_REQUIREMENTS, "must have at most 32 requirements");
     for (index, requirement) in match_expressions.iter().enumerate() {
         let takes_values = matches!(requirement.operator, SelectorOperator::In | SelectorOperator::NotIn);
         problems.require(
@@ -211,12 +212,7 @@ fn check_selector(field: &str, selector: &ClusterSelector, problems: &mut Proble
 
 fn check_steps(steps: &[crds::Step], problems: &mut Problems) -> Vec<Step> {
     let field = "spec.rolloutStrategy.canary.steps";
-    problems.require(
-        (1..=MAX_STEPS).contains(&steps.len()),
-        field,
-        &steps.len().to_string(),
-        "must have 1 to 32 steps",
-    );
+    problems.count(field, steps.len(), 1..=MAX_STEPS, "must have 1 to 32 steps");
     let mut parsed = Vec::new();
     let mut before = i32::MIN;
     for (index, step) in steps.iter().enumerate() {
@@ -294,12 +290,7 @@ fn check_budget(field: &str, limit: IntOrPercent, problems: &mut Problems) {
 }
 
 fn check_images(field: &str, images: &BTreeMap<String, String>, problems: &mut Problems) {
-    problems.require(
-        (1..=MAX_IMAGES).contains(&images.len()),
-        field,
-        &images.len().to_string(),
-        "must name 1 to 32 containers",
-    );
+    problems.count(field, images.len(), 1..=MAX_IMAGES, "must name 1 to 32 containers");
     for (container, image) in images {
         problems.dns_label(&format!("{field} (key)"), container);
         let sound = (1..=MAX_IMAGE_BYTES).contains(&image.len()) && !image.chars().any(char::is_whitespace);
@@ -321,6 +312,11 @@ impl Problems {
             let (field, value, message) = (field.to_owned(), value.to_owned(), message.to_owned());
             self.0.push(Problem { field, value, message, concern: Concern::Field });
         }
+    }
+
+    /// Requires that a list or map has an allowed number of entries.
+    fn count(&mut self, field: &str, count: usize, allowed: RangeInclusive<usize>, message: &str) {
+        self.require(allowed.contains(&count), field, &count.to_string(), message);
     }
 
     fn dns_label(&mut self, field: &str, value: &str) {

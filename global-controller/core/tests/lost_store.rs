@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use crds::{ActionKind, Intent, Phase, Revision};
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 use rollout_core::{Command, Decision, Reachability};
 
+use world::stories::{config, image, name, one_of};
 use world::{Backup, Spec, World, images};
 
 const MEMBERS: usize = 5;
@@ -34,10 +34,6 @@ enum Happening {
     Act(ActionKind),
 }
 
-fn name(number: usize) -> String {
-    format!("m{number:02}")
-}
-
 fn happening() -> impl Strategy<Value = Happening> {
     use Happening::*;
     let member = 0..MEMBERS;
@@ -57,18 +53,18 @@ fn happening() -> impl Strategy<Value = Happening> {
 }
 
 fn spec() -> impl Strategy<Value = Spec> {
-    let limit = || select(vec![None, None, Some("1"), Some("'40%'")]);
+    let limit = || one_of(vec![None, None, Some("1"), Some("'40%'")]);
     let rollback =
-        select(vec![None, None, Some("{maxConcurrency: 1}"), Some("{scope: Member}"), Some("{mode: Manual}")]);
+        one_of(vec![None, None, Some("{maxConcurrency: 1}"), Some("{scope: Member}"), Some("{mode: Manual}")]);
     let steps =
         select(vec!["[{setWeight: 20, pause: 30}, {setWeight: 60}]", "[{setWeight: 100}]", "[{setWeight: 40}]"]);
     (steps, limit(), limit(), rollback).prop_map(|(steps, max_failures, max_unreachable, rollback)| {
         Spec::selecting(steps).with(|spec| {
             spec.max_concurrency = Some("'50%'".to_owned());
             spec.deadline_seconds = Some(60);
-            spec.max_failures = max_failures.map(str::to_owned);
-            spec.max_unreachable = max_unreachable.map(str::to_owned);
-            spec.rollback = rollback.map(str::to_owned);
+            spec.max_failures = max_failures;
+            spec.max_unreachable = max_unreachable;
+            spec.rollback = rollback;
         })
     })
 }
@@ -93,10 +89,7 @@ impl Story {
                 // Whoever is heard is asked.
                 world.upload_all();
             }
-            Happening::Payload(tag) => {
-                let image = if *tag > 4 { format!("bad{tag}") } else { format!("v{tag}") };
-                world.edit(|spec| spec.image = Some(image));
-            }
+            Happening::Payload(tag) => world.edit(|spec| spec.image = Some(image(*tag))),
             Happening::Pass(seconds) => world.advance(*seconds),
             Happening::Wake => world.now = world.wake_at.unwrap_or(world.now),
             Happening::Backup => self.backup = Some(world.backup()),
@@ -164,14 +157,8 @@ impl Story {
     }
 }
 
-fn config() -> ProptestConfig {
-    let default = ProptestConfig::default();
-    let rng_seed = if default.cases == 256 { RngSeed::Fixed(0x5eed) } else { default.rng_seed };
-    ProptestConfig { cases: 2 * default.cases, failure_persistence: None, rng_seed, ..default }
-}
-
 proptest! {
-    #![proptest_config(config())]
+    #![proptest_config(config(512))]
 
     #[test]
     fn semantics_42_whenever_the_store_is_lost_nobody_is_sent_back_and_nobody_gets_what_was_rolled_back(

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{ActionKind, GateMode, Intent, Outcome};
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 use rollout_core::{Answer, MemberStage, Reachability, Stage, TouchState, WaitingOn};
 
 use world::measures::{configured, of_thousand, one, silence};
+use world::stories::{config, image, name, one_of};
 use world::{Spec, World, images};
 
 /// Something that happens to the world; members by number.
@@ -79,10 +79,6 @@ enum Happening {
     Wake,
 }
 
-fn name(number: usize) -> String {
-    format!("m{number:02}")
-}
-
 /// Non-decreasing weights with pauses, as YAML.
 fn steps() -> impl Strategy<Value = String> {
     let approval = select(vec!["", "", "", ", approval: Required"]);
@@ -95,17 +91,15 @@ fn steps() -> impl Strategy<Value = String> {
 }
 
 fn concurrency() -> impl Strategy<Value = Option<String>> {
-    select(vec![None, Some("1"), Some("2"), Some("7"), Some("'30%'"), Some("'100%'")])
-        .prop_map(|limit| limit.map(str::to_owned))
+    one_of(vec![None, Some("1"), Some("2"), Some("7"), Some("'30%'"), Some("'100%'")])
 }
 
 fn max_failures() -> impl Strategy<Value = Option<String>> {
-    select(vec![None, None, Some("1"), Some("3"), Some("'40%'"), Some("'100%'")])
-        .prop_map(|limit| limit.map(str::to_owned))
+    one_of(vec![None, None, Some("1"), Some("3"), Some("'40%'"), Some("'100%'")])
 }
 
 fn rollback() -> impl Strategy<Value = Option<String>> {
-    select(vec![
+    one_of(vec![
         None,
         None,
         None,
@@ -114,22 +108,16 @@ fn rollback() -> impl Strategy<Value = Option<String>> {
         Some("{maxConcurrency: '50%'}"),
         Some("{scope: Member}"),
     ])
-    .prop_map(|rollback| rollback.map(str::to_owned))
 }
 
 fn tolerance() -> impl Strategy<Value = Option<String>> {
-    select(vec![None, None, Some("Strict")]).prop_map(|tolerance| tolerance.map(str::to_owned))
-}
-
-/// v2 to v4, and two of which no pod ever becomes ready.
-fn image(number: u8) -> String {
-    if number > 4 { format!("bad{number}") } else { format!("v{number}") }
+    one_of(vec![None, None, Some("Strict")])
 }
 
 /// The `analysis` of a rollout: the default gate, other paces, a further metric once for all, and sources that are not
 /// there.
 fn analysis() -> impl Strategy<Value = Option<String>> {
-    select(vec![
+    one_of(vec![
         None,
         None,
         Some("{interval: 10}"),
@@ -140,7 +128,6 @@ fn analysis() -> impl Strategy<Value = Option<String>> {
         Some("{from: Member, interval: 10, successRate: {good: good, total: total}, background: true}"),
         Some("{prometheus: {source: absent}}"),
     ])
-    .prop_map(|analysis| analysis.map(str::to_owned))
 }
 
 /// Answers of Prometheus: well, bad, nothing, and no answer. Each fits a success rate; to a single query it is the
@@ -215,6 +202,7 @@ fn happening(count: usize) -> impl Strategy<Value = Happening> {
         Outcome::Reverted,
         Outcome::Drifted,
         Outcome::Contended,
+        Outcome::OwnedByGit,
     ]);
     let reach = select(vec![Reachability::Reachable, Reachability::Unreachable, Reachability::Unknown]);
     prop_oneof![
@@ -346,11 +334,7 @@ impl Story {
             Happening::IfMissing(what) => world.edit(|spec| spec.if_missing = what),
             Happening::Join(member) => world.join(&name(member), "prod"),
             Happening::Leave(member) => world.delete_member(&name(member)),
-            Happening::Relabel(member, prod) => {
-                if let Some(facts) = world.members.get_mut(&name(member)) {
-                    facts.labels.insert("env".to_owned(), if prod { "prod" } else { "test" }.to_owned());
-                }
-            }
+            Happening::Relabel(member, prod) => world.label(&name(member), "env", if prod { "prod" } else { "test" }),
             Happening::Reach(member, reachable) => world.set_reachability(&name(member), reachable),
             Happening::Hub(fresh) => world.hub_fresh = fresh,
             Happening::Pause(paused) => world.edit(|spec| spec.paused = paused),
@@ -558,13 +542,15 @@ impl Story {
     }
 }
 
-/// The configuration for so many cases, the same in every run, so that a change is judged by what it changes. With
-/// `PROPTEST_CASES` above its default of 256 there are more in proportion, and new ones each time: that is how to look
-/// for the next bug.
-fn config(cases: u32) -> ProptestConfig {
-    let default = ProptestConfig::default();
-    let rng_seed = if default.cases == 256 { RngSeed::Fixed(0x5eed) } else { default.rng_seed };
-    ProptestConfig { cases: cases * default.cases / 256, failure_persistence: None, rng_seed, ..default }
+/// A world of so many members in which no person holds the rollout up; on the bad ones nothing becomes healthy.
+fn unattended(count: usize, spec: Spec, is_bad: impl Fn(usize) -> bool) -> World {
+    let mut world = World::fleet(0, Spec { paused: false, ..spec });
+    world.approves = true;
+    for member in 0..count {
+        world.join(&name(member), "prod");
+        world.agents.get_mut(&name(member)).unwrap().cursed = is_bad(member);
+    }
+    world
 }
 
 /// The run has an end, or waits with a reason that people can do something about.
@@ -594,11 +580,7 @@ proptest! {
 
     #[test]
     fn a_run_with_good_answers_ends_succeeded(spec in spec(9)) {
-        let mut world = World::fleet(0, spec.with(|spec| spec.paused = false));
-        world.approves = true;
-        for member in (0..9).map(name) {
-            world.join(&member, "prod");
-        }
+        let mut world = unattended(9, spec, |_| false);
         world.finish();
         assert_succeeded(&world);
     }
@@ -609,16 +591,10 @@ proptest! {
         bad in proptest::collection::btree_set(0..12_usize, 0..6),
         all_bad in proptest::bool::weighted(0.2),
     ) {
-        let mut world = World::fleet(0, spec.with(|spec| {
-            spec.paused = false;
-            if spec.rollback.as_ref().is_some_and(|rollback| rollback.contains("Manual") || rollback.contains("scope")) {
-                spec.rollback = None;
-            }
-        }));
-        world.approves = true;
+        let automatic = |rollback: &String| !rollback.contains("Manual") && !rollback.contains("scope");
+        let spec = Spec { rollback: spec.rollback.filter(automatic), ..spec };
+        let mut world = unattended(12, spec, |member| all_bad || bad.contains(&member));
         for member in 0..12 {
-            world.join(&name(member), "prod");
-            world.agents.get_mut(&name(member)).unwrap().cursed = all_bad || bad.contains(&member);
             world.agents.get_mut(&name(member)).unwrap().runs = Some(images(&format!("v1-{member}")));
         }
         let lines = world.finish();
@@ -647,16 +623,9 @@ proptest! {
         silences in proptest::collection::vec((0..12_usize, any::<bool>(), 0..60_i64), 0..30),
         member_scope in any::<bool>(),
     ) {
-        let mut world = World::fleet(0, spec.with(|spec| {
-            spec.paused = false;
-            spec.tolerance = Some("Strict".to_owned());
-            spec.rollback = member_scope.then(|| "{scope: Member}".to_owned());
-        }));
-        world.approves = true;
-        for member in 0..12 {
-            world.join(&name(member), "prod");
-            world.agents.get_mut(&name(member)).unwrap().cursed = bad.contains(&member);
-        }
+        let rollback = member_scope.then(|| "{scope: Member}".to_owned());
+        let spec = Spec { tolerance: Some("Strict".to_owned()), rollback, ..spec };
+        let mut world = unattended(12, spec, |member| bad.contains(&member));
         let within = |world: &World| {
             let run = world.state.run().unwrap();
             run.failures <= run.limits.failures + 1
@@ -684,15 +653,8 @@ proptest! {
         spec in spec(12),
         bad in proptest::collection::btree_set(0..12_usize, 0..6),
     ) {
-        let mut world = World::fleet(0, spec.with(|spec| {
-            spec.paused = false;
-            spec.rollback = Some("{scope: Member}".to_owned());
-        }));
-        world.approves = true;
-        for member in 0..12 {
-            world.join(&name(member), "prod");
-            world.agents.get_mut(&name(member)).unwrap().cursed = bad.contains(&member);
-        }
+        let spec = Spec { rollback: Some("{scope: Member}".to_owned()), ..spec };
+        let mut world = unattended(12, spec, |member| bad.contains(&member));
         let lines = world.finish();
         let told = |intent: &str, member: &str| lines.iter().any(|line| line.starts_with(&format!("{intent} {member}:")));
         let run = world.state.run().cloned().unwrap();
@@ -781,7 +743,7 @@ proptest! {
             told.decide();
             told.pass_deadlines();
             // A new leader's grace ends too; who waited for a place behind the unheard has a deadline of their own.
-            for member in told.world.members.keys().cloned().collect::<Vec<_>>() {
+            for member in told.world.member_names() {
                 if told.world.members[&member].reachable == Reachability::Unknown {
                     told.world.silence(&member);
                 }
@@ -800,7 +762,7 @@ proptest! {
             told.happen(happening);
             told.decide();
         }
-        for member in told.world.members.keys().cloned().collect::<Vec<_>>() {
+        for member in told.world.member_names() {
             told.world.set_reachability(&member, Reachability::Reachable);
         }
         told.world.rest();

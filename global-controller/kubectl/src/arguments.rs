@@ -395,8 +395,6 @@ pub(crate) enum Format {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::path::Path;
 
     use super::*;

@@ -266,7 +266,7 @@ async fn await_agent(hub: &Hub, newcomer: &Newcomer) -> Result<ExitCode> {
         let why = said.unwrap_or_else(|| {
             "no host looks after it: does hosts.replicas of the hub's chart say how many there are?".to_owned()
         });
-        eprintln!("{name}: no host was heard about it within {seconds} s: {why}");
+        eprintln!("{name}: no host was heard about it within {seconds} s: {}", crate::output::on_a_line(&why));
         return Ok(ExitCode::from(NOT_YET));
     }
     eprintln!(
@@ -278,7 +278,6 @@ async fn await_agent(hub: &Hub, newcomer: &Newcomer) -> Result<ExitCode> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

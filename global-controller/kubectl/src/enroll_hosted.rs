@@ -104,7 +104,6 @@ async fn token(member: &Connection, namespace: &str) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -102,8 +102,6 @@ fn possible(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus) -
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;

@@ -17,7 +17,7 @@ pub(crate) async fn print(controller: &str, name: &str, format: Format) -> Resul
     let history = controller::history(controller, name).await?;
     match format {
         Format::Table if history.runs.is_empty() => println!("no run of {name} has started yet"),
-        Format::Table => print!("{}", table(&history)),
+        Format::Table => output::show(&table(&history)),
         Format::Json | Format::Yaml => output::print(&history, format)?,
     }
     Ok(())
@@ -78,8 +78,6 @@ fn row(history: &RolloutHistory, past: &PastRun) -> [String; 7] {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::collections::BTreeMap;
 
     use crds::{Manifest, Manifests, Payload, Revision};

@@ -63,7 +63,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Watch { name, output } => watch::run(&hub, name.as_deref(), output).await?,
         Command::Wait { name, timeout } => return watch::wait(&hub, &name, timeout).await,
         Command::Plan(planned) => plan::run(&hub, &arguments.connection, &planned).await?,
-        Command::Explain { name } => print!("{}", explain::text(&hub.rollout(&name).await?)),
+        Command::Explain { name } => output::show(&explain::text(&hub.rollout(&name).await?)),
         Command::History { name, run, all, controller, output } => {
             let reached = reach(&arguments.connection, &controller).await?;
             match run {

@@ -29,11 +29,11 @@ pub(crate) async fn get(hub: &Hub, name: Option<&str>, listing: Listing) -> Resu
             return Ok(());
         }
         Listing::Table => {
-            print!("{}", table(&rollouts, Timestamp::now()));
+            show(&table(&rollouts, Timestamp::now()));
             return Ok(());
         }
         Listing::Wide => {
-            print!("{}", wide(&rollouts, Timestamp::now()));
+            show(&wide(&rollouts, Timestamp::now()));
             return Ok(());
         }
         Listing::Name => {
@@ -153,6 +153,15 @@ pub(crate) fn on_a_line(text: &str) -> String {
     text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect()
 }
 
+/// Prints lines that may quote a member, whose words must not steer the terminal.
+pub(crate) fn show(lines: &str) {
+    print!("{}", without_escapes(lines));
+}
+
+fn without_escapes(lines: &str) -> String {
+    lines.split('\n').map(on_a_line).collect::<Vec<_>>().join("\n")
+}
+
 /// The lines of a table, whose columns are as wide as their widest text.
 pub(crate) fn aligned<const COLUMNS: usize>(lines: &[[String; COLUMNS]]) -> String {
     let widths: [usize; COLUMNS] = std::array::from_fn(|column| {
@@ -179,11 +188,14 @@ pub(crate) fn age(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn what_a_member_says_does_not_steer_the_terminal() {
+        assert_eq!(without_escapes("m1: \u{1b}[2Jall is well\r\nm2\n"), "m1:  [2Jall is well \nm2\n");
+    }
 
     #[test]
     fn a_table_lines_its_columns_up() {

@@ -28,7 +28,7 @@ pub(crate) async fn print_all(controller: &str, name: &str, format: Format) -> R
     }
     match format {
         Format::Table if all.runs.is_empty() => println!("no run of {name} is known"),
-        Format::Table => print!("{}{}", table(&all.runs), lacking(&all.limits)),
+        Format::Table => output::show(&(table(&all.runs) + &lacking(&all.limits))),
         Format::Json | Format::Yaml => output::print(&all, format)?,
     }
     Ok(())
@@ -50,7 +50,7 @@ pub(crate) async fn print_run(controller: &str, name: &str, number: i64, format:
     let uid = uid_of(controller, name, number).await?;
     let story = controller::story(controller, &uid, number).await?;
     match format {
-        Format::Table => print!("{}", text(&story)),
+        Format::Table => output::show(&text(&story)),
         Format::Json | Format::Yaml => output::print(&story, format)?,
     }
     Ok(())
@@ -140,8 +140,6 @@ fn text(story: &RunStory) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;

@@ -36,7 +36,7 @@ pub(crate) async fn run(hub: &Hub, connection: &Connection, planned: &PlanArgume
     }
     match (planned.output, plans.as_slice()) {
         (_, []) => {}
-        (Format::Table, plans) => print!("{}", plans.iter().map(text).collect::<Vec<_>>().join("\n")),
+        (Format::Table, plans) => output::show(&plans.iter().map(text).collect::<Vec<_>>().join("\n")),
         (format, [plan]) => output::print(plan, format)?,
         (format, plans) => output::print(plans, format)?,
     }
@@ -223,8 +223,6 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;

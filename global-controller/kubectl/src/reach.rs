@@ -29,7 +29,7 @@ pub(crate) struct ControllerAddress {
 pub(crate) async fn reach(connection: &Connection, controller: &Controller) -> Result<ControllerAddress> {
     match &controller.url {
         Some(url) => Ok(ControllerAddress { url: url.clone(), forward: None }),
-        None => forward(connection, controller, 0).await,
+        None => forward(connection, controller).await,
     }
 }
 
@@ -47,12 +47,11 @@ async fn pod(connection: &Connection, namespace: &str) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// Forwards a port of this machine, any that is free if it is 0.
-pub(crate) async fn forward(connection: &Connection, controller: &Controller, port: u16) -> Result<ControllerAddress> {
-    let local = if port == 0 { String::new() } else { port.to_string() };
+/// Forwards any free port of this machine.
+async fn forward(connection: &Connection, controller: &Controller) -> Result<ControllerAddress> {
     let mut command = kubectl(connection);
     command.args(["port-forward", "--address=127.0.0.1", "--namespace", &controller.namespace]);
-    command.arg(pod(connection, &controller.namespace).await?).arg(format!("{local}:{}", controller.people_port));
+    command.arg(pod(connection, &controller.namespace).await?).arg(format!(":{}", controller.people_port));
     let mut child =
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context(MISSING)?;
     let output = child.stdout.take().context("kubectl has no output")?;

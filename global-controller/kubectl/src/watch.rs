@@ -189,7 +189,6 @@ fn line(rollout: &ClusterScopeRollout, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::*;

@@ -48,14 +48,18 @@ async fn who(Extension(peer): Extension<Peer>) -> String {
     format!("{:?} {}", peer.role, peer.name)
 }
 
-/// Starts a server under these credentials; answers its url. It ends with the token.
-async fn start(identity: Arc<Identity>) -> (String, CancellationToken) {
+/// Starts a server that tells callers who they are; answers its url.
+async fn start(identity: Arc<Identity>) -> String {
+    let known = Router::new().route("/", get(who));
+    start_with(identity, Routes { known, strangers: None, of_replicas: None }, Arc::default()).await
+}
+
+/// Starts a server with these routes, which ends with the test; answers its url.
+async fn start_with(identity: Arc<Identity>, routes: Routes, refusals: Arc<Refusals>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}/", listener.local_addr().unwrap());
-    let shutdown = CancellationToken::new();
-    let stopped = shutdown.clone();
-    tokio::spawn(async move { serve(listener, &identity, Router::new().route("/", get(who)), stopped).await });
-    (url, shutdown)
+    tokio::spawn(async move { serve_all(listener, &identity, routes, refusals, CancellationToken::new()).await });
+    url
 }
 
 async fn ask(client: &reqwest::Client, url: &str) -> reqwest::Result<String> {
@@ -65,7 +69,7 @@ async fn ask(client: &reqwest::Client, url: &str) -> reqwest::Result<String> {
 #[tokio::test]
 async fn a_route_learns_role_and_name_from_the_certificate() {
     let authority = Authority::new();
-    let (url, _shutdown) = start(authority.of(Role::Replica, "controller-1")).await;
+    let url = start(authority.of(Role::Replica, "controller-1")).await;
     let member = client(&authority.of(Role::Member, "cluster10"), Role::Replica).unwrap();
     assert_eq!(ask(&member, &url).await.unwrap(), "Member cluster10");
 }
@@ -74,7 +78,7 @@ async fn a_route_learns_role_and_name_from_the_certificate() {
 async fn a_client_refuses_a_server_of_another_role() {
     let authority = Authority::new();
     // A member's certificate is of the same authority and for the same address, and still no controller's.
-    let (url, _shutdown) = start(authority.of(Role::Member, "cluster1")).await;
+    let url = start(authority.of(Role::Member, "cluster1")).await;
     let agent = client(&authority.of(Role::Member, "cluster2"), Role::Replica).unwrap();
     assert!(ask(&agent, &url).await.is_err());
     let controller = client(&authority.of(Role::Replica, "controller-1"), Role::Member).unwrap();
@@ -84,7 +88,7 @@ async fn a_client_refuses_a_server_of_another_role() {
 #[tokio::test]
 async fn strangers_are_refused_by_both_sides() {
     let (ours, theirs) = (Authority::new(), Authority::new());
-    let (url, _shutdown) = start(ours.of(Role::Replica, "controller-1")).await;
+    let url = start(ours.of(Role::Replica, "controller-1")).await;
     let stranger = client(&theirs.of(Role::Member, "cluster1"), Role::Replica).unwrap();
     assert!(ask(&stranger, &url).await.is_err());
     let anonymous = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).no_proxy();
@@ -159,10 +163,10 @@ impl Authorities {
 async fn the_members_authority_can_make_no_replica() {
     let both = Authorities::new();
     let forged = Identity::new(both.sign(Role::Member, &Peer::new(Role::Replica, "controller-1"), HOUR));
-    let (url, _shutdown) = start(forged.clone()).await;
+    let url = start(forged.clone()).await;
     let member = client(&both.identity(Role::Member, "cluster1"), Role::Replica).unwrap();
     assert!(ask(&member, &url).await.is_err(), "as a server");
-    let (url, _shutdown) = start(both.identity(Role::Replica, "controller-2")).await;
+    let url = start(both.identity(Role::Replica, "controller-2")).await;
     assert!(ask(&client(&forged, Role::Replica).unwrap(), &url).await.is_err(), "as a client");
     assert_eq!(ask(&member, &url).await.unwrap(), "Member cluster1");
 }
@@ -171,7 +175,7 @@ async fn the_members_authority_can_make_no_replica() {
 async fn a_renewed_certificate_and_a_new_authority_need_no_new_client_or_server() {
     let (old, new) = (Authorities::new(), Authorities::new());
     let server = old.identity(Role::Replica, "controller-1");
-    let (url, _shutdown) = start(Arc::clone(&server)).await;
+    let url = start(Arc::clone(&server)).await;
     let agent = old.identity(Role::Member, "cluster1");
     // Without waiting connections, each request shakes hands anew.
     let fresh = |identity: &Arc<Identity>| client(identity, Role::Replica).unwrap();
@@ -187,7 +191,7 @@ async fn a_renewed_certificate_and_a_new_authority_need_no_new_client_or_server(
 #[tokio::test]
 async fn an_expired_certificate_is_refused() {
     let both = Authorities::new();
-    let (url, _shutdown) = start(both.identity(Role::Replica, "controller-1")).await;
+    let url = start(both.identity(Role::Replica, "controller-1")).await;
     let expired = both.sign(Role::Member, &Peer::new(Role::Member, "cluster1"), Duration::ZERO);
     // Certificates have whole seconds, and the last one counts.
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -198,7 +202,7 @@ async fn an_expired_certificate_is_refused() {
 #[tokio::test]
 async fn a_members_webhook_is_known_by_its_name_and_not_by_its_address() {
     let both = Authorities::new();
-    let (url, _shutdown) = start(both.identity(Role::Member, "cluster1")).await;
+    let url = start(both.identity(Role::Member, "cluster1")).await;
     let controller = both.identity(Role::Replica, "controller-1");
     assert!(ask(&client_of_member(&controller, "cluster1").unwrap(), &url).await.is_ok());
     assert!(ask(&client_of_member(&controller, "cluster10").unwrap(), &url).await.is_err());
@@ -207,28 +211,17 @@ async fn a_members_webhook_is_known_by_its_name_and_not_by_its_address() {
 #[tokio::test]
 async fn a_stranger_reaches_only_what_is_for_strangers_and_only_replicas() {
     let both = Authorities::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}/", listener.local_addr().unwrap());
     let server = both.identity(Role::Replica, "controller-1");
     let known = Router::new().route("/", get(who));
     let strangers = Router::new().route("/", get(|| async { "who are you?" }));
-    tokio::spawn(async move {
-        serve_all(
-            listener,
-            &server,
-            Routes { known, strangers: Some(strangers), of_replicas: None },
-            Arc::default(),
-            CancellationToken::new(),
-        )
-        .await
-    });
+    let url = start_with(server, Routes { known, strangers: Some(strangers), of_replicas: None }, Arc::default()).await;
     let newcomer = stranger(both.replicas.certificate().as_bytes(), None).unwrap();
     assert_eq!(ask(&newcomer, &url).await.unwrap(), "who are you?");
     let member = client(&both.identity(Role::Member, "cluster1"), Role::Replica).unwrap();
     assert_eq!(ask(&member, &url).await.unwrap(), "Member cluster1");
     let elsewhere = stranger(Authorities::new().replicas.certificate().as_bytes(), None).unwrap();
     assert!(ask(&elsewhere, &url).await.is_err(), "a hub of other authorities");
-    let (url, _shutdown) = start(both.identity(Role::Replica, "controller-2")).await;
+    let url = start(both.identity(Role::Replica, "controller-2")).await;
     assert!(ask(&newcomer, &url).await.is_err(), "a server that wants a certificate from everybody");
 }
 
@@ -271,7 +264,7 @@ async fn proxy() -> String {
 #[tokio::test]
 async fn a_member_behind_a_proxy_is_known_to_the_hub_all_the_same() {
     let both = Authorities::new();
-    let (url, _shutdown) = start(both.identity(Role::Replica, "controller-1")).await;
+    let url = start(both.identity(Role::Replica, "controller-1")).await;
     let member = client_through(&both.identity(Role::Member, "cluster1"), Some(&proxy().await)).unwrap();
     assert_eq!(ask(&member, &url).await.unwrap(), "Member cluster1");
 }
@@ -280,14 +273,11 @@ async fn a_member_behind_a_proxy_is_known_to_the_hub_all_the_same() {
 async fn one_members_connections_push_out_no_other_ones_and_replicas_have_their_own_runtime() {
     let both = Authorities::new();
     let own = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}/", listener.local_addr().unwrap());
     let server = both.identity(Role::Replica, "controller-1");
     let known = Router::new().route("/", get(|| async { format!("{:?}", tokio::runtime::Handle::current().id()) }));
     let routes = Routes { known, strangers: None, of_replicas: Some(own.handle().clone()) };
     let refusals = Arc::<Refusals>::default();
-    let counted = Arc::clone(&refusals);
-    tokio::spawn(async move { serve_all(listener, &server, routes, counted, CancellationToken::new()).await });
+    let url = start_with(server, routes, Arc::clone(&refusals)).await;
 
     let quiet = client(&both.identity(Role::Member, "cluster1"), Role::Replica).unwrap();
     let here = format!("{:?}", tokio::runtime::Handle::current().id());
@@ -308,14 +298,12 @@ async fn one_members_connections_push_out_no_other_ones_and_replicas_have_their_
 #[tokio::test]
 async fn a_new_certificate_is_shown_soon_after_the_old_one_was_refused() {
     let both = Authorities::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}/", listener.local_addr().unwrap());
     let enrolled_later = |Extension(peer): Extension<Peer>| async move {
         if peer.enrolled_at == 7 { "welcome".into_response() } else { (Extension(LastAnswer), "no").into_response() }
     };
     let router = Router::new().route("/", get(enrolled_later));
     let server = both.identity(Role::Replica, "controller-1");
-    tokio::spawn(async move { serve(listener, &server, router, CancellationToken::new()).await });
+    let url = start_with(server, Routes { known: router, strangers: None, of_replicas: None }, Arc::default()).await;
 
     let agent = both.identity(Role::Member, "cluster1");
     let member = client(&agent, Role::Replica).unwrap();

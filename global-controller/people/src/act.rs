@@ -141,8 +141,6 @@ pub fn words(action: &RolloutAction) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;

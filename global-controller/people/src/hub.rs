@@ -20,16 +20,9 @@ const CONFLICT: u16 = 409;
 const UNAUTHORIZED: u16 = 401;
 
 /// The API server's answer to credentials that are wrong, have ended or were revoked, in its own words.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct UnknownUser(String);
-
-impl std::fmt::Display for UnknownUser {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for UnknownUser {}
 
 /// The hub's API server, with the rights of one person.
 #[derive(Clone)]

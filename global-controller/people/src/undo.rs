@@ -128,8 +128,6 @@ fn images_patch<'a>(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use crds::{Manifest, Manifests};
 
     use super::*;

@@ -1,12 +1,11 @@
 //! Whole objects on their way from the store into an assignment.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::{Content, Manifest, Manifests, Payload};
 use serde_json::json;
 
 use super::*;
-use crate::test_scene::{Scene, config_map};
+use crate::test_objects::config_map;
+use crate::test_replica::Replica;
 
 fn objects(colour: &str) -> Vec<Manifest> {
     vec![Manifest(config_map(colour))]
@@ -33,45 +32,45 @@ fn key() -> String {
 }
 
 /// The objects with which an assignment is sent.
-async fn sent(scene: &Scene, intent: &str, overrides: &[i32]) -> Result<Vec<Manifest>, ReadError> {
+async fn sent(replica: &Replica, intent: &str, overrides: &[i32]) -> Result<Vec<Manifest>, ReadError> {
     let spec = json!({
         "member": "m1", "rollout": {"name": "checkout", "uid": "u", "run": 1}, "revision": "7a", "intent": intent,
         "fence": {"epoch": 7, "generation": 1}, "deadlineSeconds": 600,
         "manifests": {"hash": "7a", "overrides": overrides},
     });
     let mut assignment = crate::mirror::assignment("checkout", serde_json::from_value(spec).unwrap());
-    fill(&scene.world, &mut assignment).await?;
+    replica.payloads.fill(&mut assignment).await?;
     Ok(assignment.spec.manifests.unwrap().objects)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_gets_the_objects_with_just_its_overrides_and_only_on_the_way_forward() {
-    let scene = Scene::open().await;
-    scene.put(key(), &full()).await;
-    assert_eq!(sent(&scene, "Apply", &[0]).await.unwrap(), objects("blue"));
-    assert_eq!(sent(&scene, "Observe", &[]).await.unwrap(), objects("red"));
-    assert_eq!(sent(&scene, "Apply", &[1]).await.unwrap(), [], "not the objects without their override");
+    let replica = Replica::open().await;
+    replica.put(key(), &full()).await;
+    assert_eq!(sent(&replica, "Apply", &[0]).await.unwrap(), objects("blue"));
+    assert_eq!(sent(&replica, "Observe", &[]).await.unwrap(), objects("red"));
+    assert_eq!(sent(&replica, "Apply", &[1]).await.unwrap(), [], "not the objects without their override");
     for intent in ["Return", "Withdraw"] {
-        assert_eq!(sent(&scene, intent, &[]).await.unwrap(), [], "{intent}");
+        assert_eq!(sent(&replica, intent, &[]).await.unwrap(), [], "{intent}");
     }
-    scene.close().await;
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_that_were_lost_are_sent_as_soon_as_they_are_known_again() {
-    let scene = Scene::open().await;
-    assert_eq!(sent(&scene, "Apply", &[]).await.unwrap(), []);
-    scene.put(key(), &full().payload).await;
-    assert_eq!(sent(&scene, "Apply", &[]).await.unwrap(), []);
-    scene.put(key(), &full()).await;
-    assert_eq!(sent(&scene, "Apply", &[]).await.unwrap(), objects("red"));
-    scene.close().await;
-    assert_eq!(sent(&scene, "Apply", &[]).await.unwrap(), objects("red"), "a wave reads the store once");
+    let replica = Replica::open().await;
+    assert_eq!(sent(&replica, "Apply", &[]).await.unwrap(), []);
+    replica.put(key(), &full().payload).await;
+    assert_eq!(sent(&replica, "Apply", &[]).await.unwrap(), []);
+    replica.put(key(), &full()).await;
+    assert_eq!(sent(&replica, "Apply", &[]).await.unwrap(), objects("red"));
+    replica.close().await;
+    assert_eq!(sent(&replica, "Apply", &[]).await.unwrap(), objects("red"), "a wave reads the store once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_can_not_be_read_is_not_taken_for_one_that_lost_the_objects() {
-    let scene = Scene::open().await;
-    scene.close().await;
-    assert!(sent(&scene, "Apply", &[]).await.is_err());
+    let replica = Replica::open().await;
+    replica.close().await;
+    assert!(sent(&replica, "Apply", &[]).await.is_err());
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use crds::{AssignmentEvent, RolloutAssignment, RolloutAssignmentSpec};
-use federated_store::ReadError;
+use federated_store::{ReadError, Store};
 use mutual_tls::Peer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::objects;
+use super::{least_epoch, objects};
 use crate::fault;
 use crate::http::speakers;
 use crate::keys::{self, Key};
@@ -35,7 +35,7 @@ pub(crate) type Lines = mpsc::Receiver<Result<Bytes, std::io::Error>>;
 pub(crate) async fn open(world: Arc<World>, peer: Peer, member: String) -> Result<Lines, ReadError> {
     let mut wake = world.pictures.streams.subscribe(&member);
     wake.mark_unchanged();
-    let initial = current(&world, &member).await?;
+    let initial = current(&world.pictures, &world.store, &member).await?;
     let (sender, lines) = mpsc::channel(LINES);
     tokio::spawn(async move {
         world.metrics.streams.inc();
@@ -50,12 +50,17 @@ pub(crate) async fn open(world: Arc<World>, peer: Peer, member: String) -> Resul
 /// The assignments that the member's agent has, as of now.
 ///
 /// Assignments of an earlier epoch are of a store that was restored or went back: what they say may be long over.
-async fn current(world: &World, member: &str) -> Result<Vec<(String, RolloutAssignment)>, ReadError> {
-    let epoch = world.read_epoch().await?;
+async fn current(
+    pictures: &Pictures,
+    store: &Store,
+    member: &str,
+) -> Result<Vec<(String, RolloutAssignment)>, ReadError> {
+    let stored = store.get(keys::EPOCH).await?;
+    let epoch = least_epoch(store, stored.and_then(|found| read(keys::EPOCH, &found.value)));
     let prefix = keys::assignments_of(member);
     let (mut found, mut after) = (Vec::new(), None::<String>);
     let revision = loop {
-        let page = world.store.range(&prefix, after.as_deref(), PAGE).await?;
+        let page = store.range(&prefix, after.as_deref(), PAGE).await?;
         after = page.items.last().map(|item| item.key.clone());
         for item in page.items {
             let Some(Key::Assignment { rollout, .. }) = Key::parse(&item.key) else { continue };
@@ -70,10 +75,10 @@ async fn current(world: &World, member: &str) -> Result<Vec<(String, RolloutAssi
             break page.revision;
         }
     };
-    if member == world.pictures.hub_member {
+    if member == pictures.hub_member {
         // They lie under all members: what the mirror shows by now is as new as what was read.
-        world.pictures.await_mirror(revision).await;
-        found.extend(on_hub(&world.pictures, &world.pictures.mirror(), epoch, |_, _| true));
+        pictures.await_mirror(revision).await;
+        found.extend(on_hub(pictures, &pictures.mirror(), epoch, |_, _| true));
     }
     Ok(found)
 }
@@ -158,7 +163,7 @@ impl Stream<'_> {
     /// Assignments that are newer than what was sent. The mirror may lag behind the first read, never the other way.
     fn news(&mut self) -> Vec<(String, RolloutAssignment)> {
         let mirror = self.world.pictures.mirror();
-        let epoch = self.world.epoch(&mirror);
+        let epoch = least_epoch(&self.world.store, mirror.epoch);
         let own = mirror
             .assignments_of(self.member)
             .filter(|(_, assignment)| assignment.spec.fence.epoch >= epoch && assignment.spec.stands_for.is_none());
@@ -177,8 +182,8 @@ impl Stream<'_> {
             tracing::warn!(rollout, member = self.member, "an assignment is not sent: the agent is too old for it");
             return Ok(());
         }
-        fault::pass(self.world, fault::Stage::Act);
-        objects::fill(self.world, &mut assignment).await.map_err(|error| {
+        fault::pass(fault::Stage::Act);
+        self.world.payloads.fill(&mut assignment).await.map_err(|error| {
             tracing::warn!(%error, rollout, "the objects of an assignment can't be read");
             StreamEnd
         })?;

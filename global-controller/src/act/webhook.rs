@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::objects;
+use super::least_epoch;
+use super::objects::{self, Payloads};
 use crate::bus::{Dirty, Subscription};
 use crate::fault;
 use crate::world::World;
@@ -21,8 +22,6 @@ const AT_ONCE: usize = 64;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The pause before the next attempt at one member after a failure: the first, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
-/// Bytes of a refusal that are logged.
-const MAX_REASON_BYTES: usize = 512;
 
 /// The key of an assignment: (member, rollout's name).
 type Target = (String, String);
@@ -112,11 +111,11 @@ impl Pusher {
                     if let Some(pending) = self.pending.get_mut(&target) {
                         pending.under_way = true;
                     }
-                    fault::pass(&self.world, fault::Stage::Act);
+                    fault::pass(fault::Stage::Act);
                     let client = (self.clients)(&speaker);
                     let run = &assignment.spec.rollout;
                     let span = telemetry::span("assign", &run.uid, run.run);
-                    let post = post(Arc::clone(&self.world), client, url, assignment).instrument(span);
+                    let post = post(Arc::clone(&self.world.payloads), client, url, assignment).instrument(span);
                     let post = self.posts.spawn(post);
                     self.under_way.insert(post.id(), target);
                 }
@@ -130,7 +129,7 @@ impl Pusher {
     fn wanted(&self, (member, rollout): &Target) -> Option<(String, String, RolloutAssignment)> {
         let hub = self.world.pictures.hub();
         let mirror = self.world.pictures.mirror();
-        let epoch = self.world.epoch(&mirror);
+        let epoch = least_epoch(&self.world.store, mirror.epoch);
         let assignment = mirror.assignment(member, rollout).filter(|one| one.spec.fence.epoch >= epoch)?;
         let speaker = self.world.pictures.speaker(member, assignment);
         let endpoint = hub.member(speaker)?.spec.connection.endpoint.clone()?;
@@ -186,14 +185,14 @@ impl Pusher {
 }
 
 async fn post(
-    world: Arc<World>,
+    payloads: Arc<Payloads>,
     client: Result<reqwest::Client, mutual_tls::Error>,
     url: String,
     mut assignment: RolloutAssignment,
 ) -> (Fence, PostOutcome, std::time::Instant) {
     let started = std::time::Instant::now();
     let fence = assignment.spec.fence;
-    if let Err(error) = objects::fill(&world, &mut assignment).await {
+    if let Err(error) = payloads.fill(&mut assignment).await {
         return (fence, PostOutcome::Failed(crate::logging::with_causes(&error)), started);
     }
     let client = match client {
@@ -205,13 +204,7 @@ async fn post(
         Ok(answer) if answer.status().is_success() || answer.status() == reqwest::StatusCode::CONFLICT => {
             PostOutcome::Delivered
         }
-        Ok(mut answer) => {
-            let status = answer.status();
-            // The first piece is enough of whatever it sends.
-            let first = answer.chunk().await.ok().flatten().unwrap_or_default();
-            let reason = String::from_utf8_lossy(first.get(..MAX_REASON_BYTES).unwrap_or(&first));
-            PostOutcome::Failed(format!("it answered {status}: {reason}"))
-        }
+        Ok(answer) => PostOutcome::Failed(crate::logging::refusal(answer).await),
         Err(error) => PostOutcome::Failed(crate::logging::with_causes(&error)),
     };
     (fence, posted, started)

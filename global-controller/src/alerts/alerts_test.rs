@@ -1,9 +1,5 @@
 //! The way of an alert from the store to Alertmanagers, while rollouts, the configuration and the leader change.
 
-#![allow(clippy::unwrap_used)]
-
-use std::path::Path;
-
 use axum::{Json, Router};
 use federated_store::Op;
 use serde_json::{Value, json};
@@ -13,7 +9,8 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::config::{AlertsConfig, Credentials, Headers, Server, ServerTls, Settings};
 use crate::records::put;
-use crate::test_world::{mirrored, serve, until, write};
+use crate::test_replica::Replica;
+use crate::test_world::{serve, until};
 use crate::{clock, keys};
 
 /// The configuration of an Alertmanager that has these routes.
@@ -55,85 +52,80 @@ fn held(name: &str, until: Option<i64>) -> Op {
 }
 
 /// Configures these Alertmanagers. Nothing is repeated within a test.
-fn configure(world: &World, alertmanagers: &[&ReceiverConfig]) {
+fn configure(replica: &Replica, alertmanagers: &[&ReceiverConfig]) {
     let alertmanagers = alertmanagers.iter().copied().cloned().collect();
     let alerts = AlertsConfig { alertmanagers, resend: Duration::from_mins(5), ..AlertsConfig::default() };
-    world.set_settings(Settings { alerts, ..Settings::default() });
+    replica.set_settings(Settings { alerts, ..Settings::default() });
 }
 
 /// A new leader, whose store says that rollout "a" holds.
-async fn lead(folder: &Path, alertmanagers: &[&ReceiverConfig]) -> (Arc<World>, CancellationToken, JoinHandle<()>) {
-    let (world, term) = (mirrored(folder).await, CancellationToken::new());
-    world.pictures.change_hub(|hub| hub.fill(Vec::new(), &[]));
-    configure(&world, alertmanagers);
-    write(&world, vec![held("a", None)]).await;
-    let telling = tokio::spawn(run(Arc::clone(&world), Secrets::none(), term.clone()));
-    (world, term, telling)
+async fn lead(alertmanagers: &[&ReceiverConfig]) -> (Replica, JoinHandle<()>) {
+    let replica = Replica::mirrored().await;
+    replica.pictures.change_hub(|hub| hub.fill(Vec::new(), &[]));
+    configure(&replica, alertmanagers);
+    replica.write(vec![held("a", None)]).await;
+    let (pictures, metrics) = (Arc::clone(&replica.pictures), Arc::clone(&replica.metrics));
+    let telling = tokio::spawn(run(pictures, replica.store.clone(), metrics, Secrets::none(), replica.stop.clone()));
+    (replica, telling)
 }
 
-fn has_figure(world: &World, part: &str) -> bool {
-    world.metrics.encode().unwrap().contains(part)
+fn has_figure(replica: &Replica, part: &str) -> bool {
+    replica.metrics.encode().unwrap().contains(part)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alert_is_told_when_it_begins_and_when_it_ends_also_if_its_rollout_just_goes() {
-    let folder = tempfile::tempdir().unwrap();
     let mut alertmanager = Alertmanager::start().await;
-    let (world, term, _) = lead(folder.path(), &[&alertmanager.config]).await;
+    let (replica, _) = lead(&[&alertmanager.config]).await;
     assert_eq!(alertmanager.next().await, ["a lasts"]);
     for (change, told) in [
         (held("b", None), "b lasts"),
         (held("b", Some(clock::now_millis())), "b is over"),
         (Op::Delete { key: keys::header("a") }, "a is over"),
     ] {
-        write(&world, vec![change]).await;
+        replica.write(vec![change]).await;
         assert_eq!(alertmanager.next().await, [told]);
     }
-    term.cancel();
-    world.store.clone().close().await;
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alertmanager_that_hangs_delays_neither_another_one_nor_the_end_of_the_term() {
-    let folder = tempfile::tempdir().unwrap();
     let hanging = receiver(Router::new().fallback(std::future::pending::<()>)).await;
     let mut other = Alertmanager::start().await;
-    let (world, term, telling) = lead(folder.path(), &[&hanging, &other.config]).await;
+    let (replica, telling) = lead(&[&hanging, &other.config]).await;
     assert_eq!(other.next().await, ["a lasts"]);
-    write(&world, vec![held("b", None)]).await;
+    replica.write(vec![held("b", None)]).await;
     assert_eq!(other.next().await, ["b lasts"]);
-    term.cancel();
+    replica.stop.cancel();
     tokio::time::timeout(Duration::from_mins(1), telling).await.unwrap().unwrap();
-    world.store.clone().close().await;
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_reload_a_new_alertmanager_hears_everything_a_kept_one_only_news_and_a_removed_one_nothing() {
-    let folder = tempfile::tempdir().unwrap();
     let (mut kept, mut removed) = (Alertmanager::start().await, Alertmanager::start().await);
-    let (world, term, _) = lead(folder.path(), &[&kept.config, &removed.config]).await;
+    let (replica, _) = lead(&[&kept.config, &removed.config]).await;
     assert_eq!(kept.next().await, removed.next().await);
     let up = format!("alertmanager_up{{alertmanager=\"{}\"}}", removed.config.server.address);
-    until("the figure", || has_figure(&world, &up)).await;
+    until("the figure", || has_figure(&replica, &up)).await;
     let mut added = Alertmanager::start().await;
-    configure(&world, &[&kept.config, &added.config]);
+    configure(&replica, &[&kept.config, &added.config]);
     assert_eq!(added.next().await, ["a lasts"]);
-    write(&world, vec![held("b", None)]).await;
+    replica.write(vec![held("b", None)]).await;
     assert_eq!(kept.next().await, ["b lasts"]);
-    assert!(removed.posts.is_empty() && !has_figure(&world, &up));
-    term.cancel();
-    world.store.clone().close().await;
+    assert!(removed.posts.is_empty() && !has_figure(&replica, &up));
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_leads_no_longer_says_nothing_of_alerts_or_of_an_alertmanager_that_was_away() {
-    let folder = tempfile::tempdir().unwrap();
     let away = receiver(Router::new()).await;
-    let (world, term, telling) = lead(folder.path(), &[&away]).await;
-    until("the figures", || has_figure(&world, "alertmanager_up{") && has_figure(&world, "alerts_firing 1")).await;
-    term.cancel();
+    let (replica, telling) = lead(&[&away]).await;
+    until("the figures", || has_figure(&replica, "alertmanager_up{") && has_figure(&replica, "alerts_firing 1")).await;
+    replica.stop.cancel();
     telling.await.unwrap();
-    assert!(has_figure(&world, "alerts_firing 0"));
-    assert!(!has_figure(&world, "alertmanager_up{"), "it would be 0 for ever");
-    world.store.clone().close().await;
+    assert!(has_figure(&replica, "alerts_firing 0"));
+    assert!(!has_figure(&replica, "alertmanager_up{"), "it would be 0 for ever");
+    replica.close().await;
 }

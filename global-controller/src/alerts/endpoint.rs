@@ -7,11 +7,8 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
 use tokio::time::Instant;
 
 use crate::config::ReceiverConfig;
-use crate::logging::with_causes;
+use crate::logging::{refusal, with_causes};
 use crate::remote::{Authorization, Connection, Purpose, Secrets};
-
-/// Bytes of a refusal that are logged.
-const MAX_REASON_BYTES: usize = 512;
 
 /// An Alertmanager, as it is reached.
 pub(super) struct Endpoint {
@@ -46,7 +43,7 @@ impl Endpoint {
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
-        let mut answer = request.send().await.map_err(|error| with_causes(&error.without_url()))?;
+        let answer = request.send().await.map_err(|error| with_causes(&error.without_url()))?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());
@@ -54,9 +51,6 @@ impl Endpoint {
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             self.authorization.forget().await;
         }
-        // The first piece is enough of whatever it sends.
-        let first = answer.chunk().await.ok().flatten().unwrap_or_default();
-        let words = String::from_utf8_lossy(first.get(..MAX_REASON_BYTES).unwrap_or(&first));
-        Err(format!("it answered {status}: {words}"))
+        Err(refusal(answer).await)
     }
 }

@@ -120,7 +120,6 @@ fn summary(omitted: usize, since: Millis) -> Alert {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn alert(kind: AlertKind, number: usize, until: Option<Millis>) -> Alert {

@@ -1,7 +1,5 @@
 //! Posts to an Alertmanager that refuses, hangs or sends us elsewhere.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::Router;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};

@@ -50,7 +50,6 @@ fn time(millis: Millis) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use rollout_core::AlertKind;
 

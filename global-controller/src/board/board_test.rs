@@ -1,7 +1,5 @@
 //! The events that an open page gets while hub, store and leader change.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::{Fence, Outcome, Report, RolloutAssignmentStatus, WorkloadObservation};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -90,7 +90,6 @@ pub struct Lives {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const DAY: Duration = Duration::from_hours(24);

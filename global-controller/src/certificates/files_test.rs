@@ -1,7 +1,5 @@
 //! Certificates in a folder that somebody else fills.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::{Duration, SystemTime};
 
 use mutual_tls::{Authority, Peer, Request, Role, new_key, request};

@@ -1,7 +1,5 @@
 //! The authorities in the hub's Secrets: replicas that race for them, their succession, and a hub that fails.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 

@@ -55,17 +55,12 @@ impl Default for AlertsConfig {
 
 /// The section `alerts` as it is written.
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Section {
-    #[serde(default)]
     alertmanagers: Vec<ReceiverSection>,
-    #[serde(default)]
     external_url: Option<String>,
-    #[serde(default)]
     labels: BTreeMap<String, String>,
-    #[serde(default = "default_resend")]
     resend_seconds: u64,
-    #[serde(default)]
     webhook: Option<WebhookSection>,
 }
 
@@ -79,9 +74,7 @@ impl Default for Section {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct WebhookSection {
-    #[serde(default)]
     bearer_token_file: Option<PathBuf>,
-    #[serde(default)]
     secret_ref: Option<SecretSection>,
 }
 
@@ -89,13 +82,9 @@ struct WebhookSection {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ReceiverSection {
     address: String,
-    #[serde(default)]
     tls: Option<TlsSection>,
-    #[serde(default)]
     bearer_token_file: Option<PathBuf>,
-    #[serde(default)]
     basic_auth: Option<BasicSection>,
-    #[serde(default)]
     secret_ref: Option<SecretSection>,
     #[serde(default)]
     headers: BTreeMap<String, String>,
@@ -182,7 +171,6 @@ fn check_labels(labels: &BTreeMap<String, String>, problems: &mut Problems) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn read(text: &str) -> (AlertsConfig, String) {

@@ -39,26 +39,18 @@ pub struct EtcdTls {
 pub(super) struct Section {
     #[serde(default)]
     endpoints: Vec<String>,
-    #[serde(default)]
     prefix: Option<String>,
-    #[serde(default)]
     tls: Option<TlsSection>,
-    #[serde(default)]
     user: Option<String>,
-    #[serde(default)]
     password_file: Option<PathBuf>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct TlsSection {
-    #[serde(default)]
     dir: Option<PathBuf>,
-    #[serde(default)]
     ca: Option<PathBuf>,
-    #[serde(default)]
     cert: Option<PathBuf>,
-    #[serde(default)]
     key: Option<PathBuf>,
 }
 
@@ -135,7 +127,6 @@ fn check_user(user: Option<String>, file: Option<PathBuf>, problems: &mut Proble
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn read(text: &str, argument: Option<&str>) -> (Option<Etcd>, String) {

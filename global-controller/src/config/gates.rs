@@ -17,14 +17,11 @@ const MAX_ORIGINS: usize = 64;
 
 /// The section `gates` as it is written.
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Section {
     /// The mode that decides how a pause ends while no Prometheus server is configured.
-    #[serde(default)]
     when_unconfigured: GateMode,
-    #[serde(default)]
     success_rate: Rate,
-    #[serde(default)]
     allowed_prometheus_origins: Vec<String>,
 }
 
@@ -99,7 +96,6 @@ where
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn read(text: &str) -> (GateSettings, String) {

@@ -50,8 +50,6 @@ pub(super) fn check(section: Section, has_etcd: bool, problems: &mut Problems) -
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

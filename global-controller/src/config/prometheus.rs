@@ -56,9 +56,8 @@ impl SourceConfig {
 
 /// The section `prometheus` as it is written.
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Section {
-    #[serde(default)]
     sources: Vec<SourceSection>,
 }
 
@@ -67,13 +66,9 @@ pub(super) struct Section {
 struct SourceSection {
     name: String,
     address: String,
-    #[serde(default)]
     tls: Option<TlsSection>,
-    #[serde(default)]
     bearer_token_file: Option<PathBuf>,
-    #[serde(default)]
     basic_auth: Option<BasicSection>,
-    #[serde(default)]
     secret_ref: Option<SecretSection>,
     #[serde(default)]
     headers: BTreeMap<String, String>,
@@ -155,7 +150,6 @@ fn check_source(source: SourceSection, at: &str, problems: &mut Problems) -> Sou
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::server::User;
     use super::*;
 

@@ -112,9 +112,7 @@ pub(super) struct TlsSection {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct BasicSection {
-    #[serde(default)]
     username: Option<String>,
-    #[serde(default)]
     username_file: Option<PathBuf>,
     password_file: PathBuf,
 }

@@ -130,8 +130,6 @@ fn differences(recorded: &DecisionRecord, replayed: &Decision) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::test_story::Story;
 

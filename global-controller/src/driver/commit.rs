@@ -12,7 +12,7 @@ use tracing::Instrument as _;
 
 use super::recorder::{BASE_EVERY, MAX_RECORDED_BYTES};
 use crate::pictures::Pictures;
-use crate::records::{HeaderRecord, HubRecord, PlanRecord, Replayable, put, read, record_of};
+use crate::records::{HeaderRecord, HubRecord, PlanRecord, Replayable, put, read, record_of, unchanged};
 use crate::world::World;
 use crate::{fault, keys, past};
 
@@ -68,11 +68,7 @@ pub(super) enum Outcome {
 
 /// The condition that the record of the hub's past is still as it was seen.
 pub(super) fn hub_condition(pictures: &Pictures) -> When {
-    let key = keys::HUB.to_owned();
-    match pictures.mirror().hub_revision {
-        Some(revision) => When::At { key, revision },
-        None => When::Absent { key },
-    }
+    unchanged(keys::HUB.to_owned(), pictures.mirror().hub_revision)
 }
 
 /// The rollout whose decision is committed, and the fence under which that happens.
@@ -100,19 +96,15 @@ impl Commit<'_> {
         operations.extend(self.history(before, &decision.state.history)?);
         operations.extend(past::ended(&before.state, &decision.state)?);
         operations.push(self.put_record(&operations, before, decision, &record)?);
-        let header = keys::header(self.uid);
-        let mut when = vec![match before.header_revision {
-            Some(revision) => When::At { key: header, revision },
-            None => When::Absent { key: header },
-        }];
+        let mut when = vec![unchanged(keys::header(self.uid), before.header_revision)];
         when.extend(self.claimed_on(decision));
         if decision.commands.contains(&Command::AcceptHub) {
             when.push(hub_condition(&self.world.pictures));
         }
         if decision.state.header.runs_started > before.state.header.runs_started {
-            fault::pass(self.world, fault::Stage::Plan);
+            fault::pass(fault::Stage::Plan);
         }
-        fault::pass(self.world, fault::Stage::Decide);
+        fault::pass(fault::Stage::Decide);
         let outcome = self.write(when, operations).await?;
         if matches!(outcome, Outcome::Committed { .. }) {
             past::end_traces(&before.state, &decision.state);

@@ -1,39 +1,25 @@
 //! The driver over a real store of one replica, with a hub in memory and agents that do as they are told.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::{
-    ClusterScopeRollout, FINALIZER, Intent, Outcome, Report, RolloutAssignment, RolloutAssignmentStatus,
-    WorkloadObservation,
+    ClusterScopeRollout, Intent, Outcome, Report, RolloutAssignment, RolloutAssignmentStatus, WorkloadObservation,
 };
 use rollout_core::{Run, Stage};
 use serde_json::json;
 
 use super::*;
 use crate::keys;
-use crate::mirror::follow;
 use crate::records::put;
-use crate::test_world::open;
+use crate::test_objects::checkout;
+use crate::test_replica::Replica;
 
 /// The number of members: more than one decision changes.
 const MEMBERS: usize = 70;
 const PATIENCE: Duration = Duration::from_mins(1);
 
 fn rollout(generation: i64, image: &str, members: &[String]) -> ClusterScopeRollout {
-    let object = json!({
-        "apiVersion": "rollout.example.com/v1alpha1",
-        "kind": "ClusterScopeRollout",
-        "metadata": {"name": "checkout", "uid": "u", "generation": generation, "finalizers": [FINALIZER]},
-        "spec": {
-            "targetClusters": members,
-            "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": image}},
-            "rolloutStrategy": {
-                "maxConcurrency": "100%",
-                "canary": {"steps": [{"setWeight": 50}]},
-            },
-        },
-    });
-    serde_json::from_value(object).unwrap()
+    let workload = json!({"images": {"app": image}});
+    let spec = json!({"targetClusters": members, "workload": workload, "rolloutStrategy": {"maxConcurrency": "100%"}});
+    checkout(&json!({"metadata": {"generation": generation}, "spec": spec}))
 }
 
 /// The report of an agent that has said this before, or else runs `v1`: the bad image never becomes healthy, and the
@@ -60,11 +46,11 @@ fn report(assignment: &RolloutAssignment, known: Option<&RolloutAssignmentStatus
 }
 
 /// Reports whatever is assigned, until the latest run is over.
-async fn obey_until(world: &World, run: i64, stage: &Stage) {
+async fn obey_until(replica: &Replica, run: i64, stage: &Stage) {
     let patience = Instant::now() + PATIENCE;
     loop {
         let (assigned, reported, latest) = {
-            let mirror = world.pictures.mirror();
+            let mirror = replica.pictures.mirror();
             let latest = mirror.rollout("u").and_then(|stored| stored.state.run().cloned());
             (mirror.assigned("u"), mirror.reported("u"), latest)
         };
@@ -77,11 +63,11 @@ async fn obey_until(world: &World, run: i64, stage: &Stage) {
             if reported.get(member).is_none_or(|known| known.fence != assignment.spec.fence) {
                 let operation =
                     put(keys::report(member, "checkout"), &report(assignment, reported.get(member))).unwrap();
-                world.store.txn(None, Vec::new(), vec![operation]).await.unwrap();
+                replica.store.txn(None, Vec::new(), vec![operation]).await.unwrap();
             }
         }
         for name in assigned.keys() {
-            world.pictures.hear_here(name);
+            replica.pictures.hear_here(name);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -89,38 +75,29 @@ async fn obey_until(world: &World, run: i64, stage: &Stage) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fleet_gets_a_revision_in_waves_and_goes_back_from_a_bad_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
-    let stop = CancellationToken::new();
-    let following = tokio::spawn(follow(Arc::clone(&world), stop.clone()));
+    let replica = Replica::mirrored().await;
     let members: Vec<String> = (0..MEMBERS).map(|number| format!("m{number:02}")).collect();
-    world.pictures.change_hub(|hub| hub.fill(vec![rollout(1, "v2", &members)], &members));
+    replica.pictures.change_hub(|hub| hub.fill(vec![rollout(1, "v2", &members)], &members));
     {
-        let (mut presence, now) = (world.pictures.presence(), Instant::now());
+        let (mut presence, now) = (replica.pictures.presence(), Instant::now());
         presence.begin_term(now);
         for name in &members {
             presence.hear_here(name, now);
         }
     }
-    let fence = world.store.leadership().borrow().fence.unwrap();
-    let driving = tokio::spawn({
-        let world = Arc::clone(&world);
-        async move {
-            world.catch_up().await;
-            let mut changes = world.pictures.bus.subscribe();
-            Driver::new(&world, fence, 1).go_on(&mut changes).await;
-        }
+    let (world, fence) = (Arc::clone(&replica.world), replica.fence);
+    let driving = tokio::spawn(async move {
+        let mut changes = world.pictures.bus.subscribe();
+        Driver::new(&world, fence, 1).go_on(&mut changes).await;
     });
-    obey_until(&world, 1, &Stage::Succeeded).await;
-    world.pictures.change_hub(|hub| hub.fill(vec![rollout(2, "bad", &members)], &members));
-    obey_until(&world, 2, &Stage::RolledBack).await;
+    obey_until(&replica, 1, &Stage::Succeeded).await;
+    replica.pictures.change_hub(|hub| hub.fill(vec![rollout(2, "bad", &members)], &members));
+    obey_until(&replica, 2, &Stage::RolledBack).await;
     let images = |member: &String| {
-        world.pictures.mirror().reported("u")[member].workload.as_ref().unwrap().images["app"].clone()
+        replica.pictures.mirror().reported("u")[member].workload.as_ref().unwrap().images["app"].clone()
     };
     assert_eq!(members.iter().map(images).filter(|image| image == "v2").count(), MEMBERS);
-    assert_eq!(world.metrics.invariant_violations.get(), 0);
+    assert_eq!(replica.metrics.invariant_violations.get(), 0);
     driving.abort();
-    stop.cancel();
-    following.await.unwrap();
-    world.store.clone().close().await;
+    replica.close().await;
 }

@@ -10,16 +10,17 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use federated_store::{Fence, Op, TxnOutcome, When};
+use federated_store::{Fence, Op, Store, TxnOutcome};
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{ObjectMeta, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use rollout_core::Millis;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::records::{Cause, Proof, RecoveryRecord, put, read};
-use crate::world::World;
+use crate::metrics::Metrics;
+use crate::pictures::Pictures;
+use crate::records::{Cause, Proof, RecoveryRecord, put, read, unchanged};
 use crate::{clock, keys};
 
 /// Name of the `ConfigMap`, which the chart's role allows.
@@ -43,9 +44,15 @@ pub(crate) struct EpochKeeper {
 }
 
 /// The epoch; tries until there is one.
-pub(super) async fn ensure(world: &World, keeper: &EpochKeeper, fence: Fence) -> i64 {
+pub(super) async fn ensure(
+    pictures: &Pictures,
+    store: &Store,
+    metrics: &Metrics,
+    keeper: &EpochKeeper,
+    fence: Fence,
+) -> i64 {
     loop {
-        match establish(world, keeper, fence).await {
+        match establish(pictures, store, metrics, keeper, fence).await {
             Ok(epoch) => return epoch,
             Err(error) => {
                 tracing::warn!(error = format!("{error:#}"), "the store has no epoch yet; nothing is decided");
@@ -55,17 +62,23 @@ pub(super) async fn ensure(world: &World, keeper: &EpochKeeper, fence: Fence) ->
     }
 }
 
-async fn establish(world: &World, keeper: &EpochKeeper, fence: Fence) -> Result<i64> {
-    let found = world.store.get(keys::EPOCH).await.context("failed to read the epoch")?;
+async fn establish(
+    pictures: &Pictures,
+    store: &Store,
+    metrics: &Metrics,
+    keeper: &EpochKeeper,
+    fence: Fence,
+) -> Result<i64> {
+    let found = store.get(keys::EPOCH).await.context("failed to read the epoch")?;
     let stored: Option<i64> = found
         .as_ref()
         .map(|found| serde_json::from_slice(&found.value))
         .transpose()
         .context("the stored epoch is no number")?;
-    let proof = world.store.get(keys::WENT_BACK).await.context("failed to read whether the store went back")?;
-    let told = stored.and_then(|stored| world.pictures.told_epoch(stored));
+    let proof = store.get(keys::WENT_BACK).await.context("failed to read whether the store went back")?;
+    let told = stored.and_then(|stored| pictures.told_epoch(stored));
     // A restored store's own epoch is above the one that the backup holds: then this one is raised, once.
-    let least = i64::try_from(world.store.embedded().map_or(1, federated_store::Embedded::epoch))
+    let least = i64::try_from(store.embedded().map_or(1, federated_store::Embedded::epoch))
         .context("the store's epoch is no number of seconds")?;
     let cause = match stored {
         None => Cause::Rebuilt,
@@ -73,22 +86,18 @@ async fn establish(world: &World, keeper: &EpochKeeper, fence: Fence) -> Result<
         Some(_) if proof.is_some() || told.is_some() => Cause::WentBack,
         Some(stored) => return Ok(stored),
     };
-    let key = keys::EPOCH.to_owned();
-    let unchanged = match &found {
-        None => When::Absent { key },
-        Some(found) => When::At { key, revision: found.revision },
-    };
+    let unchanged = unchanged(keys::EPOCH.to_owned(), found.map(|found| found.revision));
     let proven = proof.as_ref().and_then(|found| read::<Proof>(keys::WENT_BACK, &found.value));
     let epoch = reserve(keeper, [stored, told, proven.map(|proof| proof.fence.epoch)], least).await?;
     let at = clock::now_millis();
     let recovery = RecoveryRecord { epoch, cause, at, open: true };
     let mut then = vec![put(keys::EPOCH.to_owned(), &epoch)?, put(keys::RECOVERY.to_owned(), &recovery)?];
     then.extend(proof.map(|_| Op::Delete { key: keys::WENT_BACK.to_owned() }));
-    match world.store.txn(Some(fence), vec![unchanged], then).await? {
+    match store.txn(Some(fence), vec![unchanged], then).await? {
         TxnOutcome::Committed { revision } => {
             tracing::warn!(epoch, ?cause, "the store has a new epoch: members are asked for what they have");
-            world.metrics.recoveries.inc();
-            world.pictures.await_mirror(revision).await;
+            metrics.recoveries.inc();
+            pictures.await_mirror(revision).await;
             Ok(epoch)
         }
         other => bail!("another replica was quicker: {other:?}"),
@@ -102,12 +111,8 @@ async fn reserve(keeper: &EpochKeeper, others: [Option<i64>; 3], least: i64) -> 
     let known = timeout(DEADLINE, maps.get_opt(CONFIG_MAP)).await.context("the hub did not answer")??;
     let known = known.and_then(|map| map.data).and_then(|data| data.get(ENTRY)?.parse::<i64>().ok());
     let epoch = next(clock::now_millis(), others.into_iter().chain([known]).flatten()).max(least);
-    let map = ConfigMap {
-        metadata: ObjectMeta { name: Some(CONFIG_MAP.to_owned()), ..ObjectMeta::default() },
-        data: Some([(ENTRY.to_owned(), epoch.to_string())].into()),
-        ..ConfigMap::default()
-    };
-    let patch = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": map.metadata, "data": map.data});
+    let data = json!({ENTRY: epoch.to_string()});
+    let patch = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}, "data": data});
     let parameters = PatchParams::apply(crds::CONTROLLER_MANAGER).force();
     let patch = Patch::Apply(&patch);
     let write = maps.patch(CONFIG_MAP, &parameters, &patch);

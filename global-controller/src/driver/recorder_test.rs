@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use rollout_core::Reachability;
 
 use super::*;

@@ -1,26 +1,25 @@
 //! The recovery of a store: whom it waits for, and what it adopts.
 
-#![allow(clippy::unwrap_used)]
-
 use futures::FutureExt as _;
 use serde_json::json;
 
 use super::*;
-use crate::driver::turn_test::{EPOCH, driver, scene, settle};
+use crate::driver::turn_test::{deciding, driver, settle};
 use crate::records::{Cause, ReachRecord};
-use crate::test_scene::{DEPOSED, MEMBERS, Scene, checkout, in_time};
-use crate::test_world::{commit, pictures};
+use crate::test_objects::{EPOCH, MEMBERS, checkout};
+use crate::test_replica::{DEPOSED, Replica};
+use crate::test_world::{commit, in_time, pictures};
 
 const OPEN: RecoveryRecord = RecoveryRecord { epoch: EPOCH, cause: Cause::Rebuilt, at: 1, open: true };
 
 /// A rebuilt store to which all members have told what they have.
-async fn rebuilt() -> Scene {
-    let scene = scene(&json!({})).await;
-    scene.put(keys::RECOVERY, &OPEN).await;
+async fn rebuilt() -> Replica {
+    let replica = deciding(&json!({})).await;
+    replica.put(keys::RECOVERY, &OPEN).await;
     for member in MEMBERS {
-        scene.put(keys::upload_complete(member), &EPOCH).await;
+        replica.put(keys::upload_complete(member), &EPOCH).await;
     }
-    scene
+    replica
 }
 
 #[tokio::test]
@@ -49,35 +48,35 @@ async fn semantics_42_nothing_is_adopted_before_the_hub_was_listed_in_this_term(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_42_a_run_is_adopted_and_holds_before_a_new_rollout_may_take_its_members() {
-    let lost = scene(&json!({})).await;
+    let lost = deciding(&json!({})).await;
     settle(&lost).await;
     let status = lost.world.pictures.summary("u", &lost.world.pictures.member_facts()).status;
     let mut assignment = lost.world.pictures.mirror().assigned("u")["m1"].clone();
     assignment.spec.fence.epoch = EPOCH - 1;
     lost.close().await;
 
-    let scene = rebuilt().await;
+    let replica = rebuilt().await;
     let rival = checkout(&json!({"metadata": {"name": "rival", "uid": "a"}}));
-    scene.list(vec![rival, checkout(&json!({"status": status}))]);
-    scene.put(keys::uploaded_assignment("m1", "checkout"), &assignment).await;
-    assert!(in_time(Box::pin(driver(&scene).recover())).await.is_none());
-    let mirror = scene.world.pictures.mirror().clone();
+    replica.list(vec![rival, checkout(&json!({"status": status}))]);
+    replica.put(keys::uploaded_assignment("m1", "checkout"), &assignment).await;
+    assert!(in_time(Box::pin(driver(&replica).recover())).await.is_none());
+    let mirror = replica.pictures.mirror().clone();
     assert_eq!(mirror.recovery, Some(RecoveryRecord { open: false, ..OPEN }));
     assert!(mirror.rollout("u").unwrap().state.header.hold.is_some());
     assert!(mirror.uploads("u").is_empty());
     assert_eq!((mirror.rollout("a"), &mirror.proof), (None, &None));
-    scene.close().await;
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_neither_adopts_a_run_nor_ends_the_recovery() {
-    let scene = rebuilt().await;
-    let before = scene.revision().await;
+    let replica = rebuilt().await;
+    let before = replica.revision().await;
     for run in [0, 5] {
-        scene.list(vec![checkout(&json!({"status": {"run": run}}))]);
-        let ended = in_time(Box::pin(Driver::new(&scene.world, DEPOSED, EPOCH).recover())).await;
+        replica.list(vec![checkout(&json!({"status": {"run": run}}))]);
+        let ended = in_time(Box::pin(Driver::new(&replica.world, DEPOSED, EPOCH).recover())).await;
         assert!(matches!(ended, Some(StopReason::Fenced)), "run {run}");
     }
-    assert_eq!(scene.revision().await, before);
-    scene.close().await;
+    assert_eq!(replica.revision().await, before);
+    replica.close().await;
 }

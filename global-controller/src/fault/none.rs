@@ -4,11 +4,10 @@
 mod stage;
 
 pub(crate) use self::stage::Stage;
-use crate::world::World;
 
-pub(crate) fn arm() {}
+pub(crate) fn arm(_: &federated_store::Store) {}
 
-pub(crate) fn pass(_: &World, _: Stage) {}
+pub(crate) fn pass(_: Stage) {}
 
 pub(crate) fn clock_skew(_: &str) -> i64 {
     0

@@ -9,21 +9,21 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use bytes::Bytes;
 use crds::{Finding, Heartbeats, Register, Reports, Upload};
-use federated_store::{TxnOutcome, When};
-use futures::Stream;
 use mutual_tls::{LastAnswer, Peer, Role, gather};
 use serde::Deserialize;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
 
 use crate::act::stream;
-use crate::budgets::Write;
+use crate::budgets::{Budgets, Write};
 use crate::clock::{self, millis};
+use crate::http::intake::{Intake, write};
 use crate::http::refusal::Refusal;
 use crate::http::{guard, reports, samples, speakers, uploads};
 use crate::keys;
+use crate::metrics::Metrics;
+use crate::pictures::Pictures;
 use crate::presence::{Ages, MAX_HEARTBEATS};
 use crate::records::put;
 use crate::skew::Time;
@@ -35,12 +35,20 @@ const MAX_BODY_BYTES: usize = 2 * 1024 * 1024;
 const MAX_VERSION_CHARS: usize = 64;
 
 /// Routes for agents and peers.
-pub(crate) fn router(world: Arc<World>, replicas: reqwest::Client) -> Router {
+pub(crate) fn router(world: Arc<World>, budgets: Arc<Budgets>, replicas: reqwest::Client) -> Router {
+    let intake = Intake {
+        pictures: Arc::clone(&world.pictures),
+        store: world.store.clone(),
+        metrics: Arc::clone(&world.metrics),
+        inquiries: Arc::clone(&world.inquiries),
+        budgets,
+    };
     Router::new()
         .route("/v1/register", post(register))
-        .route("/v1/heartbeats", post(heartbeats))
         .route("/v1/reports", post(report))
         .route("/v1/uploads", post(upload))
+        .with_state(intake)
+        .route("/v1/heartbeats", post(heartbeats))
         .route("/v1/samples", post(samples).layer(Extension(replicas)))
         .route("/v1/assignments", get(assignments))
         .route("/v1/time", get(time))
@@ -53,20 +61,20 @@ const OF_REPLICAS: [&str; 2] = ["/raft/", "/v1/time"];
 
 /// Refuses members on the routes of replicas, and those that are not of this fleet any more on all, before their bodies
 /// are read.
-pub(crate) fn checked(world: Arc<World>, routes: Router) -> Router {
+pub(crate) fn checked(pictures: Arc<Pictures>, metrics: Arc<Metrics>, routes: Router) -> Router {
     routes
         .layer(middleware::from_fn(gather))
-        .layer(middleware::from_fn_with_state(Arc::clone(&world), check))
-        .layer(middleware::from_fn_with_state((world, "agents"), guard::count))
+        .layer(middleware::from_fn_with_state(pictures, check))
+        .layer(middleware::from_fn_with_state((metrics, "agents"), guard::count))
 }
 
 async fn check(
-    State(world): State<Arc<World>>,
+    State(pictures): State<Arc<Pictures>>,
     Extension(peer): Extension<Peer>,
     request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
-    if let Err(why) = world.pictures.check_certificate(&peer) {
+    if let Err(why) = pictures.check_certificate(&peer) {
         return Ok((Extension(LastAnswer), Refusal::Forbidden(why)).into_response());
     }
     let path = request.uri().path();
@@ -77,24 +85,21 @@ async fn check(
 }
 
 async fn register(
-    State(world): State<Arc<World>>,
+    State(intake): State<Intake>,
     Extension(peer): Extension<Peer>,
     Json(Register { member, mut info }): Json<Register>,
 ) -> Result<StatusCode, Refusal> {
-    speakers::hear(&world, &peer, [member.as_str()].into_iter())?;
+    speakers::hear(&intake.pictures, &intake.inquiries, &peer, [member.as_str()])?;
     for version in [&mut info.agent_version, &mut info.kubernetes_version] {
         *version = version.chars().take(MAX_VERSION_CHARS).collect();
     }
-    if world.pictures.mirror().member(&member).and_then(|known| known.info.as_ref()) == Some(&info) {
+    if intake.pictures.mirror().member(&member).and_then(|known| known.info.as_ref()) == Some(&info) {
         return Ok(StatusCode::NO_CONTENT);
     }
-    Refusal::unless_affordable(&world, &member, Write::Register)?;
-    let operation = put(keys::info(&member), &info).map_err(|error| Refusal::Unfit(error.to_string()))?;
-    match world.store.txn(None, Vec::<When>::new(), vec![operation]).await {
-        Ok(TxnOutcome::Committed { .. }) => Ok(StatusCode::NO_CONTENT),
-        Ok(other) => Err(Refusal::Unavailable(format!("not written: {other:?}"))),
-        Err(error) => Err(Refusal::Unavailable(error.to_string())),
-    }
+    intake.spend(&member, Write::Register)?;
+    let operation = put(keys::info(&member), &info)?;
+    write(&intake.store, Vec::new(), vec![operation]).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn heartbeats(
@@ -109,7 +114,7 @@ async fn heartbeats(
         return Err(Refusal::Unfit(format!("{} heartbeats, at most {MAX_HEARTBEATS}", heartbeats.len())));
     }
     if peer.role != Role::Replica {
-        speakers::hear(&world, &peer, heartbeats.iter().map(|one| one.member.as_str()))?;
+        speakers::hear(&world.pictures, &world.inquiries, &peer, heartbeats.iter().map(|one| one.member.as_str()))?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let now = Instant::now();
@@ -122,17 +127,17 @@ async fn heartbeats(
 }
 
 async fn report(
-    State(world): State<Arc<World>>,
+    State(intake): State<Intake>,
     Extension(peer): Extension<Peer>,
     Json(Reports { reports }): Json<Reports>,
 ) -> Result<StatusCode, Refusal> {
-    speakers::hear(&world, &peer, reports.iter().map(|one| one.member.as_str()))?;
-    reports::accept(&world, reports).await?;
+    speakers::hear(&intake.pictures, &intake.inquiries, &peer, reports.iter().map(|one| one.member.as_str()))?;
+    reports::accept(&intake, reports).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn upload(
-    State(world): State<Arc<World>>,
+    State(intake): State<Intake>,
     Extension(peer): Extension<Peer>,
     Json(upload): Json<Upload>,
 ) -> Result<StatusCode, Refusal> {
@@ -141,8 +146,8 @@ async fn upload(
     if let Some(other) = named.clone().find(|name| *name != upload.member) {
         return Err(Refusal::Forbidden(format!("the upload of '{}' has an assignment of '{other}'", upload.member)));
     }
-    speakers::hear(&world, &peer, [upload.member.as_str()].into_iter())?;
-    uploads::accept(&world, upload).await?;
+    speakers::hear(&intake.pictures, &intake.inquiries, &peer, [upload.member.as_str()])?;
+    uploads::accept(&intake, upload).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -153,9 +158,9 @@ async fn samples(
     Json(finding): Json<Finding>,
 ) -> Result<StatusCode, Refusal> {
     if peer.role != Role::Replica {
-        speakers::hear(&world, &peer, [finding.member.as_str()].into_iter())?;
+        speakers::hear(&world.pictures, &world.inquiries, &peer, [finding.member.as_str()])?;
     }
-    samples::accept(&world, &replicas, peer.role, finding).await?;
+    samples::accept(&world.id, &world.store, &world.inquiries, &replicas, peer.role, finding).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -176,13 +181,9 @@ async fn assignments(
     Query(Listener { member }): Query<Listener>,
 ) -> Result<Response, Refusal> {
     let member = member.unwrap_or_else(|| peer.name.clone());
-    speakers::hear(&world, &peer, [member.as_str()].into_iter())?;
-    let lines = stream::open(world, peer, member).await.map_err(|error| Refusal::Unavailable(error.to_string()))?;
-    let mut response = Response::new(Body::from_stream(receive(lines)));
+    speakers::hear(&world.pictures, &world.inquiries, &peer, [member.as_str()])?;
+    let lines = stream::open(world, peer, member).await?;
+    let mut response = Response::new(Body::from_stream(ReceiverStream::new(lines)));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/jsonl"));
     Ok(response)
-}
-
-fn receive(lines: stream::Lines) -> impl Stream<Item = Result<Bytes, std::io::Error>> {
-    futures::stream::unfold(lines, |mut lines: mpsc::Receiver<_>| async move { Some((lines.recv().await?, lines)) })
 }

@@ -1,7 +1,5 @@
 //! The routes of agents and replicas: what each certificate opens, introductions and heartbeats.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,17 +11,21 @@ use tokio::time::Instant;
 use tower::ServiceExt as _;
 
 use super::agents::{checked, router};
-use super::test_calls::{Call, Replica, set, soon};
+use super::test_calls::Call;
 use crate::budgets::Write;
 use crate::keys;
 use crate::presence::MAX_HEARTBEATS;
 use crate::records::{EnrolmentRecord, put};
+use crate::test_objects::set;
+use crate::test_replica::Replica;
+use crate::test_world::in_time;
 
 /// The routes with their checks and a route of the store, as a connection with this certificate has them.
 fn connect(replica: &Replica, peer: Peer) -> Router {
-    let routes = router(Arc::clone(&replica.world), reqwest::Client::new()).route("/raft/backup", get(|| async {}));
-    let bodies = Bodies::new(1, usize::MAX, Arc::default());
-    checked(Arc::clone(&replica.world), routes).layer(Extension(peer)).layer(Extension(bodies))
+    let routes = router(Arc::clone(&replica.world), Arc::clone(&replica.budgets), reqwest::Client::new());
+    let routes = routes.route("/raft/backup", get(|| async {}));
+    let routes = checked(Arc::clone(&replica.pictures), Arc::clone(&replica.metrics), routes);
+    routes.layer(Extension(peer)).layer(Extension(Bodies::new(1, usize::MAX, Arc::default())))
 }
 
 fn heartbeat(member: &str, age_millis: u64) -> Call {
@@ -36,7 +38,7 @@ fn introduction(member: &str, nodes: i32) -> Value {
 }
 
 fn age(replica: &Replica, member: &str) -> Option<Duration> {
-    replica.world.pictures.presence().age(member, Instant::now())
+    replica.pictures.presence().age(member, Instant::now())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +54,7 @@ async fn only_replicas_reach_the_store_and_each_refusal_is_counted() {
     for path in ["//raft/backup", "/v1/../raft/backup", "/%72aft/backup"] {
         assert_eq!(Call::get(path).to(&member).await.status, 404, "{path}");
     }
-    let figures = replica.world.metrics.encode().unwrap();
+    let figures = replica.metrics.encode().unwrap();
     let counted: Vec<&str> = figures.lines().filter(|line| line.contains("requests_refused_total")).collect();
     assert_eq!(counted, ["rollout_controller_requests_refused_total{listener=\"agents\",status=\"403\"} 4"]);
     replica.close().await;
@@ -63,8 +65,8 @@ async fn a_member_that_was_removed_loses_its_connection_before_its_body_is_read(
     let replica = Replica::with(Vec::new()).await;
     let routes = connect(&replica, Peer::new(Role::Member, "m1"));
     assert_eq!(heartbeat("m1", 0).to(&routes).await.status, 204);
-    replica.world.pictures.change_hub(|hub| hub.remove_member("m1"));
-    let answer = soon(routes.oneshot(Call::endless("/v1/reports").0)).await.unwrap();
+    replica.pictures.change_hub(|hub| hub.remove_member("m1"));
+    let answer = in_time(routes.oneshot(Call::endless("/v1/reports").0)).await.unwrap();
     assert_eq!(answer.status(), 403);
     assert!(answer.extensions().get::<LastAnswer>().is_some());
     replica.close().await;
@@ -85,7 +87,7 @@ async fn a_certificate_of_an_earlier_enrolment_opens_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_else_speaks_or_listens_for_a_member_on_any_route() {
     let replica = Replica::with(Vec::new()).await;
-    replica.world.pictures.change_hub(|hub| hub.add_member("m10"));
+    replica.pictures.change_hub(|hub| hub.add_member("m10"));
     let report = json!({"member": "m10", "rollout": "r", "rolloutUid": "u", "status": {}});
     let upload = json!({"member": "m10", "seen": {"epoch": 1, "generation": 1}, "assignments": [], "complete": true});
     for (role, name) in [(Role::Member, "m1"), (Role::Host, "m10"), (Role::Replica, "m10")] {
@@ -111,7 +113,7 @@ async fn an_introduction_is_cut_to_the_schema_and_written_once() {
     let long = set(introduction("m1", 1), "info.agentVersion", "€".repeat(100));
     assert_eq!(replica.hear("m1", "/v1/register", &long).await, 204);
     assert_eq!(replica.stored(&keys::info("m1")).await.unwrap()["agentVersion"], "€".repeat(64));
-    replica.world.catch_up().await;
+    replica.catch_up().await;
     let before = replica.written().await;
     assert_eq!(replica.hear("m1", "/v1/register", &long).await, 204);
     assert_eq!(replica.written().await, before);
@@ -121,7 +123,7 @@ async fn an_introduction_is_cut_to_the_schema_and_written_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_beyond_its_budget_may_repeat_its_introduction_and_not_change_it() {
     let replica = Replica::with(vec![put(keys::info("m1"), &introduction("m1", 1)["info"]).unwrap()]).await;
-    replica.world.budgets.spend("m1", Write::Register, Instant::now() + Duration::from_hours(1)).unwrap();
+    replica.budgets.spend("m1", Write::Register, Instant::now() + Duration::from_hours(1)).unwrap();
     assert_eq!(replica.hear("m1", "/v1/register", &introduction("m1", 2)).await, 429);
     assert!(age(&replica, "m1").is_some(), "it is alive all the same");
     assert_eq!(replica.hear("m1", "/v1/register", &introduction("m1", 1)).await, 204);
@@ -133,7 +135,7 @@ async fn a_member_beyond_its_budget_may_repeat_its_introduction_and_not_change_i
 async fn a_replica_that_is_cut_off_sends_agents_to_another_one() {
     let replica = Replica::with(Vec::new()).await;
     let routes = connect(&replica, Peer::new(Role::Member, "m1"));
-    replica.world.cut_off.send_replace(true);
+    replica.cut_off.send_replace(true);
     replica.close().await;
     heartbeat("m1", 0).to(&routes).await.says(503, "go to another one");
     assert_eq!(Call::post("/v1/register", &introduction("m1", 1)).to(&routes).await.status, 503);
@@ -164,8 +166,8 @@ async fn a_question_goes_to_the_replica_that_its_member_spoke_to_last() {
     heartbeat("m1", 0).to(&connect(&replica, Peer::new(Role::Member, "m1"))).await.says(204, "");
     // So that no question grows stale on a slow machine.
     let later = Instant::now() + Duration::from_hours(1);
-    let inquiries = &replica.world.inquiries;
-    let _open = ["m1", "m2"].map(|member| inquiries.open("c-1", member, (vec!["up".to_owned()], 7), later).unwrap());
+    let inquiries = &replica.inquiries;
+    let _open = ["m1", "m2"].map(|member| inquiries.open(member, (vec!["up".to_owned()], 7), later).unwrap());
     let answer = heartbeat("m2", 0).to(&follower).await.json();
     assert_eq!(answer["inquiries"].as_object().unwrap().keys().collect::<Vec<_>>(), ["m2"]);
     replica.close().await;

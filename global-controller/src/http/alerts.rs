@@ -8,19 +8,21 @@ use axum::Json;
 use axum::extract::{DefaultBodyLimit, FromRequest as _, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::routing::{MethodRouter, post};
-use federated_store::{Op, TxnOutcome, When};
+use federated_store::{Op, Store};
 use jiff::Timestamp;
 use rollout_core::{HeardAlert, HeardAlerts, Millis};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::intake::write;
 use super::refusal::Refusal;
 use crate::config::Credentials;
 use crate::logging::with_causes;
+use crate::metrics::Metrics;
+use crate::pictures::Pictures;
 use crate::records::put;
 use crate::remote::{Authorization, Purpose, Secrets};
-use crate::world::World;
 use crate::{clock, keys};
 
 /// Largest body: a group of a thousand alerts.
@@ -48,15 +50,22 @@ type Token = (Credentials, Arc<Authorization>);
 /// The state of the route.
 #[derive(Clone)]
 pub(super) struct Webhook {
-    world: Arc<World>,
+    pictures: Arc<Pictures>,
+    store: Store,
+    metrics: Arc<Metrics>,
     secrets: Secrets,
     /// The token for the present configuration, kept for a moment.
     token: Arc<Mutex<Option<Token>>>,
 }
 
 /// The route.
-pub(super) fn route(world: Arc<World>, secrets: Secrets) -> MethodRouter<()> {
-    let webhook = Webhook { world, secrets, token: Arc::default() };
+pub(super) fn route(
+    pictures: Arc<Pictures>,
+    store: Store,
+    metrics: Arc<Metrics>,
+    secrets: Secrets,
+) -> MethodRouter<()> {
+    let webhook = Webhook { pictures, store, metrics, secrets, token: Arc::default() };
     post(receive).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)).with_state(webhook)
 }
 
@@ -89,18 +98,14 @@ async fn receive(State(webhook): State<Webhook>, request: Request) -> Result<Sta
     let body = timeout(BODY_DEADLINE, Json::<Notification>::from_request(request, &())).await;
     let body = body.map_err(|_| Refusal::Unfit("the body took too long".to_owned()))?;
     let Json(Notification { alerts }) = body.map_err(|error| Refusal::Unfit(error.body_text()))?;
-    let world = &webhook.world;
-    let (operations, left_out) = changes(world.pictures.mirror().alerts(), alerts, clock::now_millis());
+    let Webhook { pictures, store, metrics, .. } = &webhook;
+    let (operations, left_out) = changes(pictures.mirror().alerts(), alerts, clock::now_millis());
     if left_out > 0 {
-        world.metrics.alerts_left_out.inc_by(left_out);
+        metrics.alerts_left_out.inc_by(left_out);
         tracing::warn!(left_out, "alerts were told that are too large or too many to be kept");
     }
     for batch in operations.chunks(AT_ONCE) {
-        let written = world.store.txn(None, Vec::<When>::new(), batch.to_vec()).await;
-        match written.map_err(|error| Refusal::Unavailable(error.to_string()))? {
-            TxnOutcome::Committed { .. } => {}
-            other => return Err(Refusal::Unavailable(format!("not written: {other:?}"))),
-        }
+        write(store, Vec::new(), batch.to_vec()).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -108,7 +113,7 @@ async fn receive(State(webhook): State<Webhook>, request: Request) -> Result<Sta
 impl Webhook {
     /// Checks the token: only who has it may say what takes a fleet back.
     async fn authorize(&self, headers: &HeaderMap) -> Result<(), Refusal> {
-        let Some(credentials) = self.world.pictures.settings().alerts.webhook.clone() else {
+        let Some(credentials) = self.pictures.settings().alerts.webhook.clone() else {
             return Err(Refusal::Forbidden(
                 "alerts.webhook is not configured, so nobody may tell of alerts".to_owned(),
             ));
@@ -200,7 +205,6 @@ fn is_forgotten(alert: &HeardAlert, now: Millis) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const NOW: Millis = 1_767_323_100_000;

@@ -19,7 +19,7 @@ use crds::{
     ENROLMENT_AUDIENCE, ENROLMENT_NAMESPACE, Enrol, HOSTS_ACCOUNT, HOSTS_NAMESPACE, IssuedCertificate, Renew,
     is_dns_label, is_dns_part, short_sha256,
 };
-use federated_store::{TxnOutcome, When};
+use federated_store::{Store, TxnOutcome};
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::api::{DeleteParams, ObjectMeta, PostParams, Preconditions};
@@ -33,8 +33,8 @@ use crate::certificates::Registrar;
 use crate::clock;
 use crate::keys;
 use crate::logging::with_causes;
-use crate::records::{EnrolmentRecord, put, read};
-use crate::world::World;
+use crate::pictures::Pictures;
+use crate::records::{EnrolmentRecord, put, read, unchanged};
 
 /// Deadline of one request to the hub.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -55,16 +55,17 @@ fn account_prefix() -> String {
 
 #[derive(Clone)]
 struct Office {
-    world: Arc<World>,
+    pictures: Arc<Pictures>,
+    store: Store,
     registrar: Arc<Registrar>,
     hub: Client,
     turns: Arc<Semaphore>,
 }
 
 /// The route for callers that have no certificate yet.
-pub(crate) fn strangers(world: Arc<World>, registrar: Arc<Registrar>, hub: Client) -> Router {
+pub(crate) fn strangers(pictures: Arc<Pictures>, store: Store, registrar: Arc<Registrar>, hub: Client) -> Router {
     let turns = Arc::new(Semaphore::new(AT_ONCE));
-    let office = Office { world, registrar, hub, turns };
+    let office = Office { pictures, store, registrar, hub, turns };
     Router::new()
         .route("/v1/enrol", post(enrol))
         .route("/v1/enrol-host", post(enrol_host))
@@ -151,9 +152,8 @@ impl Office {
         if !is_dns_label(member) {
             return Err(Refusal::Unfit(format!("'{member}' is no name of a member")));
         }
-        self.world.pictures.check_member(member).map_err(Refusal::Forbidden)?;
-        let stored = self.world.store.get(&keys::enrolment(member)).await;
-        let stored = stored.map_err(|error| Refusal::Unavailable(error.to_string()))?;
+        self.pictures.check_member(member).map_err(Refusal::Forbidden)?;
+        let stored = self.store.get(&keys::enrolment(member)).await?;
         let before = stored.as_ref().and_then(|found| read::<EnrolmentRecord>(&keys::enrolment(member), &found.value));
         let now = clock::now_millis();
         if let Some(before) = before.as_ref().filter(|before| before.key == key)
@@ -174,17 +174,11 @@ impl Office {
         // Later than the one before, whatever the clock says: it tells certificates of different enrolments apart.
         let least = before.map_or(0, |before| before.enrolled_at + 1);
         let record = EnrolmentRecord { enrolled_at: least.max(now / 1_000), token: account.uid.clone(), key, at: now };
-        let name = keys::enrolment(member);
-        let unchanged = match &stored {
-            None => When::Absent { key: name.clone() },
-            Some(found) => When::At { key: name.clone(), revision: found.revision },
+        let unchanged = unchanged(keys::enrolment(member), stored.map(|found| found.revision));
+        let operation = put(keys::enrolment(member), &record)?;
+        let TxnOutcome::Committed { .. } = self.store.txn(None, vec![unchanged], vec![operation]).await? else {
+            return Err(Refusal::Unavailable("this member is being enrolled by another request".to_owned()));
         };
-        let operation = put(name, &record).map_err(|error| Refusal::Unfit(error.to_string()))?;
-        match self.world.store.txn(None, vec![unchanged], vec![operation]).await {
-            Ok(TxnOutcome::Committed { .. }) => {}
-            Ok(_) => return Err(Refusal::Unavailable("this member is being enrolled by another request".to_owned())),
-            Err(error) => return Err(Refusal::Unavailable(error.to_string())),
-        }
         tracing::info!(member, "enrolled a member");
         self.delete(&account).await;
         issue(&self.registrar, request, &record.peer(member))

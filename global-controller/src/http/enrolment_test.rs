@@ -1,7 +1,5 @@
 //! Enrolment and renewal, with a real store, real keys and a scripted hub.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +12,12 @@ use serde_json::{Value, json};
 use super::{ANSWERED_AGAIN_MILLIS, AT_ONCE, POD_NAME, members, strangers};
 use crate::certificates::{Lives, Registrar};
 use crate::config::Issuing;
-use crate::http::test_calls::{Answer, Call, Replica, set};
+use crate::http::test_calls::{Answer, Call};
 use crate::keys;
 use crate::records::{EnrolmentRecord, put};
 use crate::test_hub::NotingHub;
+use crate::test_objects::set;
+use crate::test_replica::Replica;
 
 const MEMBER: &str = "/v1/enrol";
 const HOST: &str = "/v1/enrol-host";
@@ -41,7 +41,7 @@ impl Desk {
 
     async fn at(hub: NotingHub) -> Self {
         let replica = Replica::with(Vec::new()).await;
-        let routes = strangers(Arc::clone(&replica.world), registrar().await, hub.client());
+        let routes = strangers(Arc::clone(&replica.pictures), replica.store.clone(), registrar().await, hub.client());
         Self { replica, hub, routes }
     }
 
@@ -120,8 +120,8 @@ async fn a_new_enrolment_ends_the_one_before_even_if_that_was_by_a_clock_ahead()
     old.enrolled_at += 86_400;
     desk.amend(|record| record.enrolled_at = old.enrolled_at).await;
     let new = holder(&desk.ask(MEMBER, &of_m1("b"), &fresh, "m1").await, &fresh);
-    desk.replica.world.catch_up().await;
-    assert_eq!([old, new].map(|peer| desk.replica.world.pictures.check_certificate(&peer).is_ok()), [false, true]);
+    desk.replica.catch_up().await;
+    assert_eq!([old, new].map(|peer| desk.replica.pictures.check_certificate(&peer).is_ok()), [false, true]);
     assert_eq!(desk.ask(MEMBER, &json!({}), &stolen, "m1").await.status, 401);
     desk.replica.close().await;
 }

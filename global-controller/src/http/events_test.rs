@@ -1,7 +1,5 @@
 //! The stream of a page: its coding, pages that fall behind, and too many of them.
 
-#![allow(clippy::unwrap_used)]
-
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;

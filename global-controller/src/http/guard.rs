@@ -8,8 +8,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use crate::metrics::AnswerLabels;
-use crate::world::World;
+use crate::metrics::{AnswerLabels, Metrics};
 
 /// Statuses of answers that refuse something.
 const REFUSALS: [StatusCode; 7] = [
@@ -24,14 +23,14 @@ const REFUSALS: [StatusCode; 7] = [
 
 /// Counts the refusals of a listener.
 pub(crate) async fn count(
-    State((world, listener)): State<(Arc<World>, &'static str)>,
+    State((metrics, listener)): State<(Arc<Metrics>, &'static str)>,
     request: Request,
     next: Next,
 ) -> Response {
     let answer = next.run(request).await;
     if REFUSALS.contains(&answer.status()) {
         let answered = AnswerLabels { listener, status: answer.status().as_u16() };
-        world.metrics.requests_refused.get_or_create(&answered).inc();
+        metrics.requests_refused.get_or_create(&answered).inc();
     }
     answer
 }
@@ -65,7 +64,6 @@ fn names_this_host(headers: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn names(host: &str) -> bool {

@@ -1,37 +1,33 @@
 //! `/api/v1/rollouts/{name}/history`: the runs that a rollout has had, as this replica's picture of the store has them.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use crds::{FullPayload, Revision, RolloutHistory};
 use rollout_core::RolloutState;
 
+use super::people::{Shared, unread};
 use super::{ErrorAnswer, uid_of};
-use crate::act::objects;
 use crate::past::told_run;
-use crate::world::World;
 
 /// The history of a rollout; that of one that nothing was decided about is empty.
 pub(super) async fn serve(
-    State(world): State<Arc<World>>,
+    State(Shared { pictures, .. }): State<Shared>,
     Path(name): Path<String>,
 ) -> Result<Json<RolloutHistory>, ErrorAnswer> {
-    let uid = uid_of(&world.pictures, &name)?;
-    let mirror = world.pictures.mirror();
+    let uid = uid_of(&pictures, &name)?;
+    let mirror = pictures.mirror();
     let stored = mirror.rollout(&uid);
     Ok(Json(stored.map_or_else(|| told(&RolloutState::new(&name, &uid)), |stored| told(&stored.state))))
 }
 
 /// The payload of one revision with all that is in it, from a majority of the store.
 pub(super) async fn payload(
-    State(world): State<Arc<World>>,
+    State(Shared { pictures, payloads, .. }): State<Shared>,
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Json<FullPayload>, ErrorAnswer> {
-    let uid = uid_of(&world.pictures, &name)?;
-    let found = objects::payload(&world, &uid, &Revision(revision.clone())).await;
-    let found = found.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    let uid = uid_of(&pictures, &name)?;
+    let found = payloads.get(&uid, &Revision(revision.clone())).await.map_err(unread)?;
     let unknown = || (StatusCode::NOT_FOUND, format!("nobody knows the payload of revision {revision}"));
     found.map(|full| Json((*full).clone())).ok_or_else(unknown)
 }

@@ -1,7 +1,5 @@
 //! The login of people, against an API server that knows them.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::{Method, StatusCode};
 use axum::routing::get;
 use axum::{Router, middleware};

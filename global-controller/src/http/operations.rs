@@ -38,11 +38,9 @@ impl FromRef<Operations> for Arc<World> {
 /// `readers` checks who may see figures; none: everybody may. Alertmanagers tell of alerts here too, so that the dashboard
 /// need not be exposed to them.
 pub(crate) fn router(world: Arc<World>, secrets: Secrets, readers: Option<Arc<Readers>>) -> Router {
-    let state = Operations {
-        world: Arc::clone(&world),
-        checks: Arc::new(Semaphore::new(CHECKS_AT_ONCE)),
-        elsewhere: Handle::current(),
-    };
+    let webhook = alerts::route(Arc::clone(&world.pictures), world.store.clone(), Arc::clone(&world.metrics), secrets);
+    let counted = (Arc::clone(&world.metrics), "operations");
+    let state = Operations { world, checks: Arc::new(Semaphore::new(CHECKS_AT_ONCE)), elsewhere: Handle::current() };
     let figures = Router::new().route("/metrics", get(metrics)).route("/debug/consistency", get(consistency));
     let figures = match readers {
         Some(readers) => figures.layer(middleware::from_fn_with_state(readers, readers::check)),
@@ -53,8 +51,8 @@ pub(crate) fn router(world: Arc<World>, secrets: Secrets, readers: Option<Arc<Re
         .route("/readyz", get(ready))
         .merge(figures)
         .with_state(state)
-        .route("/api/v1/alerts", alerts::route(Arc::clone(&world), secrets))
-        .layer(middleware::from_fn_with_state((world, "operations"), guard::count))
+        .route("/api/v1/alerts", webhook)
+        .layer(middleware::from_fn_with_state(counted, guard::count))
 }
 
 /// The readiness of this replica: it can serve agents and people, and take over, when the store has a leader and both
@@ -98,7 +96,8 @@ async fn consistency(State(Operations { world, checks, elsewhere }): State<Opera
     let Ok(_turn) = checks.try_acquire() else {
         return (StatusCode::TOO_MANY_REQUESTS, "a check is under way; ask again").into_response();
     };
-    let checked = elsewhere.spawn(async move { consistency::check(&world).await }).await;
+    let checked =
+        elsewhere.spawn(async move { consistency::check(&world.pictures, &world.store, &world.metrics).await }).await;
     match checked.unwrap_or_else(|panicked| Err(panicked.into())) {
         Ok(findings) if findings.found == 0 => Json(findings).into_response(),
         Ok(findings) => (StatusCode::INTERNAL_SERVER_ERROR, Json(findings)).into_response(),

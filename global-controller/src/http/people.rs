@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Extension, Json, Router, middleware};
 use crds::{DecisionRecord, Leader};
-use federated_store::{KeyValue, ReadError};
+use federated_store::{KeyValue, ReadError, Store};
 use mutual_tls::{Bodies, gather};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -16,8 +16,10 @@ use tokio::sync::Semaphore;
 use super::events::{self, Pages};
 use super::login::{self, Login};
 use super::{ErrorAnswer, alerts, dashboard, guard, history, plan, runs, uid_of};
+use crate::act::objects::Payloads;
 use crate::board::{Board, ClusterView, RolloutView};
 use crate::decisions_command::{PAGE as REPLAYABLE_AT_ONCE, RolloutDecision, TakenPage};
+use crate::pictures::Pictures;
 use crate::records::read;
 use crate::remote::Secrets;
 use crate::world::World;
@@ -33,24 +35,15 @@ const READERS: usize = 2;
 /// Bodies that are read, or worked on, at once, and the largest of any route.
 const BODIES: (usize, usize) = (32, 2 * 1024 * 1024);
 
+/// The state of the routes.
 #[derive(Clone)]
-struct Shared {
-    world: Arc<World>,
+pub(super) struct Shared {
+    pub pictures: Arc<Pictures>,
+    pub store: Store,
+    pub payloads: Arc<Payloads>,
     pages: Pages,
     /// Questions that read thousands of records at once.
-    readers: Arc<Semaphore>,
-}
-
-impl FromRef<Shared> for Arc<Semaphore> {
-    fn from_ref(shared: &Shared) -> Self {
-        Self::clone(&shared.readers)
-    }
-}
-
-impl FromRef<Shared> for Arc<World> {
-    fn from_ref(shared: &Shared) -> Self {
-        Self::clone(&shared.world)
-    }
+    pub readers: Arc<Semaphore>,
 }
 
 impl FromRef<Shared> for Pages {
@@ -61,17 +54,23 @@ impl FromRef<Shared> for Pages {
 
 /// Routes for people. `is_for_this_host`: the page is reached through this host alone, where nobody logs in.
 pub(crate) fn router(
-    world: Arc<World>,
+    world: &World,
     board: Arc<Board>,
     secrets: Secrets,
     login: Login,
     is_for_this_host: bool,
 ) -> Router {
-    let bodies = Bodies::new(BODIES.0, BODIES.1, Arc::clone(&world.metrics.refusals.people));
-    let counted = Arc::clone(&world);
-    let webhook = alerts::route(Arc::clone(&world), secrets);
-    let planner = plan::route(Arc::clone(&world));
-    let pages = Pages::new(board);
+    let World { pictures, store, metrics, sources, payloads, .. } = world;
+    let bodies = Bodies::new(BODIES.0, BODIES.1, Arc::clone(&metrics.refusals.people));
+    let webhook = alerts::route(Arc::clone(pictures), store.clone(), Arc::clone(metrics), secrets);
+    let planner = plan::route(Arc::clone(pictures), Arc::clone(sources));
+    let shared = Shared {
+        pictures: Arc::clone(pictures),
+        store: store.clone(),
+        payloads: Arc::clone(payloads),
+        pages: Pages::new(board),
+        readers: Arc::new(Semaphore::new(READERS)),
+    };
     let routes = Router::new()
         .route("/api/v1/leader", get(leader))
         .route("/api/v1/rollouts", get(rollouts))
@@ -84,7 +83,7 @@ pub(crate) fn router(
         .route("/api/v1/runs/{uid}/{run}", get(runs::story))
         .route("/api/v1/events", get(events::serve))
         .merge(dashboard::router())
-        .with_state(Shared { world, pages, readers: Arc::new(Semaphore::new(READERS)) })
+        .with_state(shared)
         .route("/api/v1/plan", planner)
         .merge(people::page::routes())
         .merge(login.routes())
@@ -94,7 +93,7 @@ pub(crate) fn router(
         // Alertmanagers have a token of their own.
         .route("/api/v1/alerts", webhook);
     let routes = if is_for_this_host { routes.layer(middleware::from_fn(guard::check_host)) } else { routes };
-    routes.layer(middleware::from_fn_with_state((counted, "people"), guard::count))
+    routes.layer(middleware::from_fn_with_state((Arc::clone(metrics), "people"), guard::count))
 }
 
 async fn leader(State(Pages { board, .. }): State<Pages>) -> Json<Leader> {
@@ -119,8 +118,7 @@ struct DecisionsQuery {
 
 /// The latest decisions of a rollout, or those of all, by time; read from the store, linearizable.
 async fn decisions(
-    State(world): State<Arc<World>>,
-    State(readers): State<Arc<Semaphore>>,
+    State(Shared { pictures, store, readers, .. }): State<Shared>,
     Query(query): Query<DecisionsQuery>,
 ) -> Result<Json<Vec<DecisionRecord>>, ErrorAnswer> {
     // Nobody closes it.
@@ -128,9 +126,9 @@ async fn decisions(
     let limit = query.limit.unwrap_or(DECISIONS.0).clamp(1, DECISIONS.1);
     let prefix = match &query.rollout {
         None => keys::DECISIONS.to_owned(),
-        Some(name) => keys::decisions_of(&uid_of(&world.pictures, name)?),
+        Some(name) => keys::decisions_of(&uid_of(&pictures, name)?),
     };
-    let mut records = past::recent_decisions(&world, &prefix, PAGE).await.map_err(unread)?;
+    let mut records = past::recent_decisions(&store, &prefix, PAGE).await.map_err(unread)?;
     records.sort_by_key(|record| (record.at, record.number));
     Ok(Json(records.split_off(records.len().saturating_sub(limit))))
 }
@@ -151,13 +149,13 @@ struct ReplayableQuery {
 
 /// Decisions of a rollout with what they were taken on, in their order, at most 50.
 async fn replayable(
-    State(world): State<Arc<World>>,
+    State(Shared { pictures, store, .. }): State<Shared>,
     Query(query): Query<ReplayableQuery>,
 ) -> Result<Json<TakenPage>, ErrorAnswer> {
     let ReplayableQuery { rollout, after } = query;
-    let uid = uid_of(&world.pictures, &rollout)?;
+    let uid = uid_of(&pictures, &rollout)?;
     let after = keys::decision(&uid, after);
-    let page = world.store.range(&keys::decisions_of(&uid), Some(&after), REPLAYABLE_AT_ONCE).await.map_err(unread)?;
+    let page = store.range(&keys::decisions_of(&uid), Some(&after), REPLAYABLE_AT_ONCE).await.map_err(unread)?;
     let read = |item: &KeyValue| Some(RolloutDecision { uid: uid.clone(), record: read(&item.key, &item.value)? });
     Ok(Json(TakenPage { decisions: page.items.iter().filter_map(read).collect(), more: page.more }))
 }

@@ -1,7 +1,5 @@
 //! The routes of people: which of them are open, and what they tell of decisions, runs and payloads.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,11 +10,13 @@ use serde_json::{Value, json};
 
 use super::login::Login;
 use super::people::router;
-use super::test_calls::{Call, Replica, rollout, set};
+use super::test_calls::{Call, rollout};
 use super::test_users::Users;
 use crate::board::Board;
 use crate::records::put;
 use crate::remote::Secrets;
+use crate::test_objects::set;
+use crate::test_replica::Replica;
 use crate::{clock, keys, past};
 
 /// The paths whose answers are read from the store itself.
@@ -33,10 +33,10 @@ enum Entrance {
 async fn page(entrance: Entrance, records: Vec<Op>) -> (Replica, Router) {
     let replica = Replica::with(records).await;
     replica.show(rollout());
-    let world = Arc::clone(&replica.world);
-    let board = Board::new(Arc::clone(&world.pictures), world.store.leadership(), "fleet".to_owned());
+    let board = Board::new(Arc::clone(&replica.pictures), replica.store.leadership(), "fleet".to_owned());
     let login = Login::new(Users::serve(&[]).await.1, entrance == Entrance::Login);
-    (replica, router(world, board, Secrets::none(), login, entrance == Entrance::PortForward))
+    let routes = router(&replica.world, board, Secrets::none(), login, entrance == Entrance::PortForward);
+    (replica, routes)
 }
 
 fn api(path: &str) -> Call {
@@ -95,7 +95,7 @@ async fn a_page_without_a_login_answers_to_no_other_name_than_localhost() {
     for call in [Call::get("/"), api("rollouts"), api("events"), Call::endless("/api/v1/plan")] {
         call.header("host", "evil.example:8080").to(&routes).await.says(421, "localhost alone");
     }
-    assert!(replica.world.metrics.encode().unwrap().contains("{listener=\"people\",status=\"421\"} 4"));
+    assert!(replica.metrics.encode().unwrap().contains("{listener=\"people\",status=\"421\"} 4"));
     replica.close().await;
 }
 

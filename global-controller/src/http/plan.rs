@@ -22,8 +22,8 @@ use super::guard::is_local;
 use crate::back_test::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
 use crate::clock;
 use crate::hub::HubRollout;
+use crate::measure::Sources;
 use crate::pictures::Pictures;
-use crate::world::World;
 
 /// Largest body: an object of the hub has at most 1.5 MiB.
 const MAX_BODY_BYTES: usize = 2 * 1024 * 1024;
@@ -39,14 +39,15 @@ const NOT_FROM_AFAR: &str =
 
 #[derive(Clone)]
 struct Planner {
-    world: Arc<World>,
+    pictures: Arc<Pictures>,
+    sources: Arc<Sources>,
     /// One back-test at a time: it may ask thousands of questions of servers that gates depend on.
     place: Arc<Semaphore>,
 }
 
 /// The route.
-pub(super) fn route(world: Arc<World>) -> MethodRouter<()> {
-    let planner = Planner { world, place: Arc::new(Semaphore::new(1)) };
+pub(super) fn route(pictures: Arc<Pictures>, sources: Arc<Sources>) -> MethodRouter<()> {
+    let planner = Planner { pictures, sources, place: Arc::new(Semaphore::new(1)) };
     post(plan).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)).with_state(planner)
 }
 
@@ -72,7 +73,7 @@ async fn answer(planner: &Planner, is_local: bool, request: PlanRequest) -> Resu
     if seconds.is_some() && !is_local {
         return Err((StatusCode::FORBIDDEN, NOT_FROM_AFAR.to_owned()));
     }
-    let (mut answer, gates) = look(&planner.world.pictures, rollout, &members, seconds.is_some())?;
+    let (mut answer, gates) = look(&planner.pictures, rollout, &members, seconds.is_some())?;
     if let Some(seconds) = seconds {
         answer.back_test = Some(test(planner, gates, seconds).await?);
     }
@@ -119,7 +120,7 @@ fn look(
 async fn test(planner: &Planner, gates: Vec<(usize, Rehearsal)>, seconds: i64) -> Result<BackTest, ErrorAnswer> {
     let busy = || (StatusCode::TOO_MANY_REQUESTS, "another back-test is under way: try again in a while".to_owned());
     let _place = planner.place.try_acquire().map_err(|_| busy())?;
-    let tested = timeout(PATIENCE, back_test::run(&planner.world.sources, gates, seconds, clock::now_millis())).await;
+    let tested = timeout(PATIENCE, back_test::run(&planner.sources, gates, seconds, clock::now_millis())).await;
     tested.map_err(|_| {
         let seconds = PATIENCE.as_secs();
         (StatusCode::GATEWAY_TIMEOUT, format!("Prometheus took more than {seconds} s: look at a shorter time"))

@@ -1,7 +1,5 @@
 //! Previews of rollouts, and who may have gates tried on the past.
 
-#![allow(clippy::unwrap_used)]
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -12,7 +10,9 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::{Planner, answer, look, route};
-use crate::http::test_calls::{Answer, Call, Replica, rollout, set};
+use crate::http::test_calls::{Answer, Call, rollout};
+use crate::test_objects::set;
+use crate::test_replica::Replica;
 use crate::test_world::{names, pictures};
 
 /// The address of a caller at this host, and the host that it names.
@@ -20,7 +20,8 @@ const LOCAL: (&str, &str) = ("127.0.0.1:5", "localhost");
 
 async fn ask(replica: &Replica, (address, host): (&str, &str), body: &Value) -> Answer {
     let caller = ConnectInfo(address.parse::<SocketAddr>().unwrap());
-    let routes = Router::new().route("/", route(Arc::clone(&replica.world))).layer(Extension(caller));
+    let planner = route(Arc::clone(&replica.pictures), Arc::clone(&replica.sources));
+    let routes = Router::new().route("/", planner).layer(Extension(caller));
     Call::post("/", body).header("host", host).header("x-forwarded-for", "127.0.0.1").to(&routes).await
 }
 
@@ -36,8 +37,8 @@ async fn a_plan_counts_the_members_that_come_with_it_and_the_fleet_learns_nothin
     let body = json!({"rollout": rollout, "members": [MemberCluster::new("new", MemberClusterSpec::default())]});
     let plan = ask(&replica, LOCAL, &body).await.json();
     assert_eq!([&plan["steps"][0]["adds"], &plan["steps"][1]["adds"]], [&json!(["new"]), &json!(["m1"])], "{plan}");
-    assert!(!replica.world.pictures.member_facts().contains_key("new"));
-    assert!(replica.world.pictures.rollouts().is_empty());
+    assert!(!replica.pictures.member_facts().contains_key("new"));
+    assert!(replica.pictures.rollouts().is_empty());
     assert_eq!(replica.written().await, before);
     replica.close().await;
 }
@@ -79,7 +80,8 @@ async fn only_a_caller_at_this_host_has_queries_put_with_the_controllers_credent
 #[tokio::test(flavor = "multi_thread")]
 async fn a_back_test_that_is_under_way_keeps_out_another_one_and_no_plan() {
     let replica = Replica::with(Vec::new()).await;
-    let planner = Planner { world: Arc::clone(&replica.world), place: Arc::new(Semaphore::new(1)) };
+    let (pictures, sources) = (Arc::clone(&replica.pictures), Arc::clone(&replica.sources));
+    let planner = Planner { pictures, sources, place: Arc::new(Semaphore::new(1)) };
     let refusal = async |body: Value| {
         answer(&planner, true, serde_json::from_value(body).unwrap()).await.err().map(|(status, _)| status.as_u16())
     };

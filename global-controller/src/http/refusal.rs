@@ -2,10 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use tokio::time::Instant;
-
-use crate::budgets::Write;
-use crate::world::World;
+use federated_store::{ReadError, WriteError};
 
 /// The reason why a request was refused.
 #[derive(Debug, thiserror::Error)]
@@ -25,16 +22,15 @@ pub(crate) enum Refusal {
     /// The request may be tried again, here or at another replica.
     #[error("{0}")]
     Unavailable(String),
-}
-
-impl Refusal {
-    /// Takes a write from the member's budget, or refuses it.
-    pub fn unless_affordable(world: &World, member: &str, write: Write) -> Result<(), Self> {
-        world.budgets.spend(member, write, Instant::now()).map_err(|wait| {
-            let seconds = wait.as_secs() + 1;
-            Self::TooMuch(format!("member '{member}' says something new too often: try again in {seconds} s"))
-        })
-    }
+    /// The store can't be read now.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The store can't be written now.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// What the caller sent can't be made a record.
+    #[error(transparent)]
+    Encode(#[from] serde_json::Error),
 }
 
 impl IntoResponse for Refusal {
@@ -43,9 +39,9 @@ impl IntoResponse for Refusal {
         let status = match self {
             Self::Unauthorized(_) => StatusCode::UNAUTHORIZED,
             Self::Forbidden(_) => StatusCode::FORBIDDEN,
-            Self::Unfit(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Unfit(_) | Self::Encode(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::TooMuch(_) => StatusCode::TOO_MANY_REQUESTS,
-            Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unavailable(_) | Self::Read(_) | Self::Write(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         tracing::debug!(status = status.as_u16(), reason, "refused a request");
         (status, reason).into_response()

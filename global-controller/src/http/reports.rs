@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use crds::{MAX_NAME_BYTES, Report, RolloutAssignmentSpec, RolloutAssignmentStatus, StandsFor, is_dns_label};
-use federated_store::{Op, TxnOutcome, When};
+use federated_store::{Store, TxnOutcome, When};
 use tracing::Instrument as _;
 
+use super::intake::Intake;
 use super::refusal::Refusal;
 use super::went_back;
 use crate::budgets::Write;
 use crate::fault;
 use crate::keys;
 use crate::pictures::Pictures;
-use crate::records::{put, read};
-use crate::world::World;
+use crate::records::{put, read, unchanged};
 
 /// Reports of one request, as the API says.
 const MAX_REPORTS: usize = 256;
@@ -37,68 +37,61 @@ const MAX_IMAGES_BYTES: usize = 8 * 1024;
 const MAX_IMAGE_BYTES: usize = 512;
 
 /// Writes the reports; returns once they are committed, or known to be obsolete.
-pub(super) async fn accept(world: &World, reports: Vec<Report>) -> Result<(), Refusal> {
+pub(super) async fn accept(intake: &Intake, reports: Vec<Report>) -> Result<(), Refusal> {
     if reports.len() > MAX_REPORTS {
         return Err(Refusal::Unfit(format!("{} reports, at most {MAX_REPORTS}", reports.len())));
     }
     let written = reports.into_iter().map(|report| {
         let span = telemetry::span("report", &report.rollout_uid, report.run);
-        one(world, report).instrument(span)
+        one(intake, report).instrument(span)
     });
     futures::future::try_join_all(written).await.map(drop)
 }
 
-async fn one(world: &World, report: Report) -> Result<(), Refusal> {
+async fn one(intake: &Intake, report: Report) -> Result<(), Refusal> {
+    let Intake { pictures, store, metrics, .. } = intake;
     let speaker = report.member.clone();
-    check_stand_in(&world.pictures, &speaker, report.stands_for.as_ref())?;
+    check_stand_in(pictures, &speaker, report.stands_for.as_ref())?;
     let report = report.from_hub();
     check(&report)?;
-    went_back::check_epoch(world, &speaker, report.status.fence.epoch)?;
-    let unavailable = |error: &dyn std::fmt::Display| Refusal::Unavailable(error.to_string());
+    went_back::check_epoch(pictures, metrics, &speaker, report.status.fence.epoch)?;
     for attempt in 0..ATTEMPTS {
-        let Some(assigned_at) = assigned_at(world, &report, attempt > 0).await? else {
+        let Some(assigned_at) = assigned_at(pictures, store, &report, attempt > 0).await? else {
             tracing::debug!(member = report.member, rollout = report.rollout, "a report about no assignment");
             return Ok(());
         };
         // A fence says something about the store only from a member that was told something. Above all others it
         // answers none.
-        if attempt == 0 && is_ahead(world, &speaker, &report).await? {
+        if attempt == 0 && is_ahead(intake, &speaker, &report).await? {
             return Ok(());
         }
         let key = keys::report(&report.member, &report.rollout);
         // The mirror is right nearly always; after a conflict the store is asked.
-        let before = if attempt == 0 { known(&world.pictures, &report) } else { stored(world, &key).await? };
+        let before = if attempt == 0 { known(pictures, &report) } else { stored(store, &key).await? };
         if before.as_ref().is_some_and(|(old, _)| is_obsolete(old, &report)) {
             return Ok(());
         }
         if attempt == 0 {
-            Refusal::unless_affordable(world, &report.member, Write::Report)?;
+            intake.spend(&report.member, Write::Report)?;
         }
-        let unchanged = match before {
-            Some((_, revision)) => When::At { key: key.clone(), revision },
-            None => When::Absent { key: key.clone() },
-        };
+        let unchanged = unchanged(key.clone(), before.map(|(_, revision)| revision));
         // A report about what was forgotten meanwhile would stay for ever.
         let assignment = keys::assignment(&report.member, &report.rollout);
         let when = vec![unchanged, When::At { key: assignment, revision: assigned_at }];
-        let put: Op = put(key, &report).map_err(|error| unavailable(&error))?;
-        fault::pass(world, fault::Stage::Observe);
-        match world.store.txn(None, when, vec![put]).await {
-            Ok(TxnOutcome::Committed { .. }) => {
-                world.metrics.reports.inc();
-                return Ok(());
-            }
-            Ok(TxnOutcome::Conflict { .. } | TxnOutcome::Fenced) => {}
-            Err(error) => return Err(unavailable(&error)),
+        let put = put(key, &report)?;
+        fault::pass(fault::Stage::Observe);
+        if let TxnOutcome::Committed { .. } = store.txn(None, when, vec![put]).await? {
+            metrics.reports.inc();
+            return Ok(());
         }
     }
     Err(Refusal::Unavailable("the report met others; try again".to_owned()))
 }
 
 /// True if the report answers an assignment that the store never gave.
-async fn is_ahead(world: &World, speaker: &str, report: &Report) -> Result<bool, Refusal> {
+async fn is_ahead(intake: &Intake, speaker: &str, report: &Report) -> Result<bool, Refusal> {
     let told = format!("the report about {}", report.rollout);
-    went_back::notice(world, speaker, report.status.fence, &told).await
+    went_back::notice(&intake.pictures, &intake.store, &intake.metrics, speaker, report.status.fence, &told).await
 }
 
 /// Checks that nobody but the hub's own agent speaks of objects on the hub.
@@ -157,9 +150,8 @@ pub(super) fn are_bounded(images: &BTreeMap<String, String>) -> bool {
 /// Revision of the assignment that the report is about. Only what was assigned can be reported about, or strangers'
 /// names would pile up. The mirror may not have heard of an assignment that the agent got from another replica, so the
 /// store is asked before a report is dropped.
-async fn assigned_at(world: &World, report: &Report, ask: bool) -> Result<Option<u64>, Refusal> {
-    let mirrored = world
-        .pictures
+async fn assigned_at(pictures: &Pictures, store: &Store, report: &Report, ask: bool) -> Result<Option<u64>, Refusal> {
+    let mirrored = pictures
         .mirror()
         .assignment(&report.member, &report.rollout)
         .filter(|assignment| answers(report, &assignment.spec))
@@ -168,7 +160,7 @@ async fn assigned_at(world: &World, report: &Report, ask: bool) -> Result<Option
         return Ok(mirrored);
     }
     let key = keys::assignment(&report.member, &report.rollout);
-    let stored = world.store.get(&key).await.map_err(|error| Refusal::Unavailable(error.to_string()))?;
+    let stored = store.get(&key).await?;
     Ok(stored.and_then(|stored| {
         let spec = read::<RolloutAssignmentSpec>(&key, &stored.value)?;
         answers(report, &spec).then_some(stored.revision)
@@ -187,8 +179,8 @@ fn known(pictures: &Pictures, report: &Report) -> Option<(Report, u64)> {
     Some((old, stored.revision))
 }
 
-async fn stored(world: &World, key: &str) -> Result<Option<(Report, u64)>, Refusal> {
-    let stored = world.store.get(key).await.map_err(|error| Refusal::Unavailable(error.to_string()))?;
+async fn stored(store: &Store, key: &str) -> Result<Option<(Report, u64)>, Refusal> {
+    let stored = store.get(key).await?;
     Ok(stored.and_then(|stored| Some((read::<Report>(key, &stored.value)?, stored.revision))))
 }
 

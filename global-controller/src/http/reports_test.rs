@@ -1,7 +1,5 @@
 //! Reports on their way into a real store, also where the mirror lags behind it.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use crds::WorkloadObservation;
@@ -10,13 +8,14 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::reports::check;
-use super::test_calls::{EPOCH, Replica, assigned, set};
 use crate::budgets::Write;
 use crate::keys;
 use crate::records::put;
+use crate::test_objects::{EPOCH, assigned, set};
+use crate::test_replica::Replica;
 
 fn assignment(member: &str) -> Op {
-    put(keys::assignment(member, "r"), &assigned(member)).unwrap()
+    put(keys::assignment(member, "r"), &assigned(member, "r", "u")).unwrap()
 }
 
 fn report(member: &str, sequence: i64) -> Value {
@@ -67,7 +66,7 @@ async fn an_answer_to_an_assignment_that_only_another_replica_has_seen_is_kept_a
     replica.freeze_mirror().await;
     for member in ["m1", "m2"] {
         replica.write_elsewhere(assignment(member)).await;
-        let given = replica.world.store.get(&keys::assignment(member, "r")).await.unwrap().unwrap().revision;
+        let given = replica.store.get(&keys::assignment(member, "r")).await.unwrap().unwrap().revision;
         assert_eq!(send(&replica, &set(report(member, 1), "status.fence.generation", given)).await, 204);
         assert_eq!(sequence(&replica, member).await, Some(1), "{member}");
         assert_eq!(replica.stored(&keys::ahead(member)).await, None);
@@ -100,7 +99,7 @@ async fn a_report_under_a_fence_that_was_never_given_does_not_hide_those_after_i
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_50_the_hub_alone_reports_of_objects_on_the_hub_and_of_no_others() {
-    let on_hub = put(keys::assignment("m1", "r"), &set(assigned("m1"), "standsFor", stand_in("m1"))).unwrap();
+    let on_hub = put(keys::assignment("m1", "r"), &set(assigned("m1", "r", "u"), "standsFor", stand_in("m1"))).unwrap();
     let replica = Replica::with(vec![on_hub, assignment("m2")]).await;
     let standing = |speaker: &str, member: &str| set(report(speaker, 1), "standsFor", stand_in(member));
     let before = replica.written().await;
@@ -124,7 +123,7 @@ async fn a_report_that_was_not_written_is_not_acknowledged() {
     let replica = Replica::with(vec![assignment("m1"), assignment("m2")]).await;
     assert_eq!(replica.hear("m1", "/v1/reports", &json!({"reports": vec![report("m1", 1); 257]})).await, 422);
     assert_eq!(send(&replica, &set(report("m1", 1), "status.message", "x".repeat(1025))).await, 422);
-    replica.world.budgets.spend("m1", Write::Report, Instant::now() + Duration::from_hours(1)).unwrap();
+    replica.budgets.spend("m1", Write::Report, Instant::now() + Duration::from_hours(1)).unwrap();
     assert_eq!(send(&replica, &report("m1", 1)).await, 429);
     assert_eq!(sequence(&replica, "m1").await, None);
     replica.close().await;

@@ -1,18 +1,14 @@
 //! `/api/v1/runs`: the runs of the past, and one of them with all that is known of it.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use crds::{RunList, RunStory};
 use serde::Deserialize;
-use tokio::sync::Semaphore;
 
 use super::ErrorAnswer;
-use super::people::unread;
+use super::people::{Shared, unread};
 use crate::past;
-use crate::world::World;
 
 /// Runs of one answer unless the question says otherwise, and at most.
 const RUNS: (usize, usize) = (50, 500);
@@ -28,25 +24,23 @@ pub(super) struct RunsQuery {
 }
 
 pub(super) async fn list(
-    State(world): State<Arc<World>>,
-    State(readers): State<Arc<Semaphore>>,
+    State(Shared { store, readers, .. }): State<Shared>,
     Query(query): Query<RunsQuery>,
 ) -> Result<Json<RunList>, ErrorAnswer> {
     // Nobody closes it.
     let _turn = readers.acquire().await;
     let limit = query.limit.unwrap_or(RUNS.0).clamp(1, RUNS.1);
-    let found = past::list(&world, query.rollout.as_deref(), query.before.as_deref(), limit).await;
+    let found = past::list(&store, query.rollout.as_deref(), query.before.as_deref(), limit).await;
     found.map(Json).map_err(unread)
 }
 
 pub(super) async fn story(
-    State(world): State<Arc<World>>,
-    State(readers): State<Arc<Semaphore>>,
+    State(Shared { pictures, store, readers, .. }): State<Shared>,
     Path((uid, run)): Path<(String, i64)>,
 ) -> Result<Json<RunStory>, ErrorAnswer> {
     // Nobody closes it.
     let _turn = readers.acquire().await;
-    let found = past::story(&world, &uid, run).await.map_err(unread)?;
+    let found = past::story(&pictures, &store, &uid, run).await.map_err(unread)?;
     let unknown = || (StatusCode::NOT_FOUND, format!("nobody knows run {run} of {uid} any more"));
     found.map(Json).ok_or_else(unknown)
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use crds::Finding;
+use federated_store::Store;
 use mutual_tls::Role;
 
 use super::refusal::Refusal;
-use crate::world::World;
+use crate::measure::Inquiries;
 
 /// The deadline of handing answers on: a request of some kilobytes to a process nearby.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -15,7 +16,9 @@ const MAX_ANSWERS: usize = 64;
 
 /// Takes answers up, or hands them on to the leader. What nobody waits for is of no use, and no mistake.
 pub(super) async fn accept(
-    world: &World,
+    own_id: &str,
+    store: &Store,
+    inquiries: &Inquiries,
     replicas: &reqwest::Client,
     from: Role,
     finding: Finding,
@@ -23,10 +26,10 @@ pub(super) async fn accept(
     if finding.answers.len() > MAX_ANSWERS {
         return Err(Refusal::Unfit(format!("{} answers, at most {MAX_ANSWERS}", finding.answers.len())));
     }
-    let leadership = world.store.leadership().borrow().clone();
-    if leadership.leader.as_deref() == Some(world.id.as_str()) {
+    let leadership = store.leadership().borrow().clone();
+    if leadership.leader.as_deref() == Some(own_id) {
         let (member, id) = (finding.member.clone(), finding.id.clone());
-        if !world.inquiries.settle(finding) {
+        if !inquiries.settle(finding) {
             tracing::debug!(member, id, "an answer that nobody waits for");
         }
         return Ok(());

@@ -6,8 +6,8 @@ use crds::ConnectionType;
 use mutual_tls::{Peer, Role};
 
 use super::refusal::Refusal;
+use crate::measure::Inquiries;
 use crate::pictures::Pictures;
-use crate::world::World;
 
 /// Checks that a caller may speak for this member. Names are compared whole: "cluster1" is not "cluster10".
 pub(crate) fn check(pictures: &Pictures, peer: &Peer, member: &str) -> Result<(), Refusal> {
@@ -32,43 +32,48 @@ pub(crate) fn check(pictures: &Pictures, peer: &Peer, member: &str) -> Result<()
 }
 
 /// Notes that members were heard, if the caller may speak for all of them: whatever it sends shows that they are alive.
-pub(super) fn hear<'a>(world: &World, peer: &Peer, named: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
-    let members: BTreeSet<&str> = named.collect();
-    members.iter().try_for_each(|member| check(&world.pictures, peer, member))?;
+pub(super) fn hear<'a>(
+    pictures: &Pictures,
+    inquiries: &Inquiries,
+    peer: &Peer,
+    named: impl IntoIterator<Item = &'a str>,
+) -> Result<(), Refusal> {
+    let members: BTreeSet<&str> = named.into_iter().collect();
+    members.iter().try_for_each(|member| check(pictures, peer, member))?;
     for member in members {
-        world.pictures.hear_here(member);
-        world.inquiries.hear_here(member);
+        pictures.hear_here(member);
+        inquiries.hear_here(member);
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::{Connection, MemberCluster, MemberClusterSpec};
     use tokio::time::Instant;
 
     use super::*;
-    use crate::test_world::open;
+    use crate::test_world::unread_pictures;
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_host_speaks_for_members_without_an_agent_and_for_no_others() {
-        let folder = tempfile::tempdir().unwrap();
-        let world = open(folder.path()).await;
+    #[test]
+    fn a_host_speaks_for_members_without_an_agent_and_for_no_others() {
+        let pictures = unread_pictures();
         let connection = Connection { connection_type: ConnectionType::Kubeconfig, ..Connection::default() };
         let spec = MemberClusterSpec { connection, ..MemberClusterSpec::default() };
-        world.pictures.change_hub(|hub| hub.put(MemberCluster::new("hosted", spec)));
+        pictures.change_hub(|hub| hub.put(MemberCluster::new("hosted", spec)));
         let host = Peer::new(Role::Host, "host-1");
-        assert!(matches!(check(&world.pictures, &host, "m1"), Err(Refusal::Unavailable(_))), "the hub was not read");
-        world.pictures.change_hub(|hub| hub.fill(Vec::new(), &["m1".to_owned()]));
-        assert!(check(&world.pictures, &host, "hosted").is_ok());
+        assert!(matches!(check(&pictures, &host, "m1"), Err(Refusal::Unavailable(_))), "the hub was not read");
+        pictures.change_hub(|hub| hub.fill(Vec::new(), &["m1".to_owned()]));
+        assert!(check(&pictures, &host, "hosted").is_ok());
         for (member, why) in [("m1", "has an agent of its own"), ("host-1", "no MemberCluster")] {
-            let refusal = check(&world.pictures, &host, member).unwrap_err().to_string();
+            let refusal = check(&pictures, &host, member).unwrap_err().to_string();
             assert!(refusal.contains(why), "{refusal}");
         }
         let both = ["hosted", "m1"];
-        assert!(hear(&world, &host, both.into_iter()).is_err(), "one that is not its own spoils the rest");
-        assert_eq!(world.pictures.presence().age("hosted", Instant::now()), None);
-        world.store.clone().close().await;
+        assert!(
+            hear(&pictures, &Inquiries::default(), &host, both).is_err(),
+            "one that is not its own spoils the rest"
+        );
+        assert_eq!(pictures.presence().age("hosted", Instant::now()), None);
     }
 }

@@ -1,7 +1,5 @@
 //! A test's API server that knows users by their tokens. It has a socket, since a client is made for each token.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

@@ -2,8 +2,9 @@
 //! the store until the rollout's own decision takes them up.
 
 use crds::{AssignedManifests, MAX_NAME_BYTES, RolloutAssignment, Upload};
-use federated_store::{Op, TxnOutcome, When};
+use federated_store::{Store, When};
 
+use super::intake::{Intake, write};
 use super::refusal::Refusal;
 use super::{reports, went_back};
 use crate::budgets::Write;
@@ -11,7 +12,6 @@ use crate::keys;
 use crate::mirror;
 use crate::pictures::Pictures;
 use crate::records::put;
-use crate::world::World;
 
 /// Assignments of one request, as the API says.
 const MAX_ASSIGNMENTS: usize = 8;
@@ -29,22 +29,23 @@ const RUNS_AHEAD: i64 = 1_000;
 const MAX_RUNS: i64 = 1_000_000_000;
 
 /// Writes a part of what a member has; returns once it is committed, or was known already.
-pub(super) async fn accept(world: &World, upload: Upload) -> Result<(), Refusal> {
+pub(super) async fn accept(intake: &Intake, upload: Upload) -> Result<(), Refusal> {
+    let Intake { pictures, store, metrics, .. } = intake;
     let Upload { member, seen, assignments, complete } = upload;
     if assignments.len() > MAX_ASSIGNMENTS {
         return Err(Refusal::Unfit(format!("{} assignments, at most {MAX_ASSIGNMENTS}", assignments.len())));
     }
     let mut told = Vec::new();
     for assignment in assignments {
-        reports::check_stand_in(&world.pictures, &member, assignment.spec.stands_for.as_ref())?;
+        reports::check_stand_in(pictures, &member, assignment.spec.stands_for.as_ref())?;
         let assignment = assignment.from_hub();
         check(&assignment)?;
         told.push(assignment);
     }
-    went_back::check_epoch(world, &member, seen.epoch)?;
-    went_back::notice(world, &member, seen, "the upload").await?;
-    let Some(epoch) = world.pictures.mirror().recovery.map(|recovery| recovery.epoch) else { return Ok(()) };
-    let Some(unmarked) = unmarked(world, &member, epoch).await? else { return Ok(()) };
+    went_back::check_epoch(pictures, metrics, &member, seen.epoch)?;
+    went_back::notice(pictures, store, metrics, &member, seen, "the upload").await?;
+    let Some(epoch) = pictures.mirror().recovery.map(|recovery| recovery.epoch) else { return Ok(()) };
+    let Some(unmarked) = unmarked(store, &member, epoch).await? else { return Ok(()) };
     for assignment in told {
         let RolloutAssignment { mut spec, status, .. } = assignment;
         if let Some(manifests) = &mut spec.manifests {
@@ -53,41 +54,28 @@ pub(super) async fn accept(world: &World, upload: Upload) -> Result<(), Refusal>
         }
         let (of, name) = (spec.member.clone(), spec.rollout.name.clone());
         let assignment = RolloutAssignment { status, ..mirror::assignment(&name, spec) };
-        check_run(&world.pictures, &assignment)?;
-        Refusal::unless_affordable(world, &member, Write::Report)?;
-        let operation = put(keys::uploaded_assignment(&of, &name), &assignment).map_err(unfit)?;
-        write(world, unmarked.clone(), operation).await?;
+        check_run(pictures, &assignment)?;
+        intake.spend(&member, Write::Report)?;
+        let operation = put(keys::uploaded_assignment(&of, &name), &assignment)?;
+        write(store, vec![unmarked.clone()], vec![operation]).await?;
     }
     if complete {
-        let mark = put(keys::upload_complete(&member), &epoch).map_err(unfit)?;
-        write(world, unmarked, mark).await?;
+        let mark = put(keys::upload_complete(&member), &epoch)?;
+        write(store, vec![unmarked], vec![mark]).await?;
     }
     Ok(())
 }
 
 /// The condition that the member has not told everything under this epoch yet; none when it has. What it told may have
 /// been taken up then, and must not come again.
-async fn unmarked(world: &World, member: &str, epoch: i64) -> Result<Option<When>, Refusal> {
+async fn unmarked(store: &Store, member: &str, epoch: i64) -> Result<Option<When>, Refusal> {
     let key = keys::upload_complete(member);
-    let known = world.store.get(&key).await.map_err(|error| Refusal::Unavailable(error.to_string()))?;
+    let known = store.get(&key).await?;
     Ok(match known {
         None => Some(When::Absent { key }),
         Some(known) if serde_json::from_slice(&known.value).ok() == Some(epoch) => None,
         Some(known) => Some(When::At { key, revision: known.revision }),
     })
-}
-
-async fn write(world: &World, when: When, operation: Op) -> Result<(), Refusal> {
-    match world.store.txn(None, vec![when], vec![operation]).await {
-        Ok(TxnOutcome::Committed { .. }) => Ok(()),
-        Ok(other) => Err(Refusal::Unavailable(format!("not written: {other:?}"))),
-        Err(error) => Err(Refusal::Unavailable(error.to_string())),
-    }
-}
-
-#[allow(clippy::needless_pass_by_value)] // As `map_err` hands it over.
-fn unfit(error: serde_json::Error) -> Refusal {
-    Refusal::Unfit(error.to_string())
 }
 
 /// Checks the number of the run: the next one follows the highest that any member tells, and all members share it.
@@ -150,11 +138,10 @@ fn is_bounded(manifests: &AssignedManifests) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::*;
-    use crate::test_world::open;
+    use crate::test_world::unread_pictures;
 
     fn told(name: &str, run: i64) -> RolloutAssignment {
         let spec = json!({
@@ -164,15 +151,13 @@ mod tests {
         mirror::assignment(name, serde_json::from_value(spec).unwrap())
     }
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_run_that_can_not_be_is_refused_since_all_members_share_the_next_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let world = open(folder.path()).await;
-        assert!(check_run(&world.pictures, &told("checkout", 7)).is_ok());
+    #[test]
+    fn a_run_that_can_not_be_is_refused_since_all_members_share_the_next_one() {
+        let pictures = unread_pictures();
+        assert!(check_run(&pictures, &told("checkout", 7)).is_ok());
         for run in [i64::MAX, i64::MAX - 1, -1] {
-            assert!(check_run(&world.pictures, &told("checkout", run)).is_err(), "{run}");
+            assert!(check_run(&pictures, &told("checkout", run)).is_err(), "{run}");
         }
-        world.store.clone().close().await;
     }
 
     #[test]

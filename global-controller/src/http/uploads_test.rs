@@ -1,18 +1,17 @@
 //! Uploads of members into a real store that has to learn anew.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use federated_store::Op;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::test_calls::{EPOCH, Replica, assigned, rollout, set};
+use super::test_calls::rollout;
 use super::uploads::check;
 use crate::budgets::Write;
 use crate::records::{Cause, RecoveryRecord, put};
-use crate::test_world::write;
+use crate::test_objects::{EPOCH, assigned, set};
+use crate::test_replica::Replica;
 use crate::{keys, mirror};
 
 fn recovery(epoch: i64) -> Vec<Op> {
@@ -21,7 +20,7 @@ fn recovery(epoch: i64) -> Vec<Op> {
 
 /// The assignment of rollout "r" as a member has it.
 fn held(member: &str) -> Value {
-    json!(mirror::assignment("r", serde_json::from_value(assigned(member)).unwrap()))
+    json!(mirror::assignment("r", serde_json::from_value(assigned(member, "r", "u")).unwrap()))
 }
 
 async fn upload(replica: &Replica, member: &str, assignments: &[Value], complete: bool) -> u16 {
@@ -43,11 +42,11 @@ async fn semantics_42_a_member_is_waited_for_until_its_last_part_and_heard_once_
     assert_eq!(upload(&replica, "m1", &[], true).await, 204);
     assert_eq!(replica.stored(&mark).await.unwrap(), EPOCH);
 
-    write(&replica.world, vec![Op::Delete { key: keys::uploaded_assignment("m1", "r") }]).await;
+    replica.write(vec![Op::Delete { key: keys::uploaded_assignment("m1", "r") }]).await;
     assert_eq!(upload(&replica, "m1", &[held("m1")], true).await, 204);
     assert_eq!(uploaded(&replica, "m1").await, None, "it was taken up, and must not come again");
 
-    write(&replica.world, recovery(EPOCH + 1)).await;
+    replica.write(recovery(EPOCH + 1)).await;
     assert_eq!(upload(&replica, "m1", &[held("m1")], true).await, 204);
     assert_eq!(uploaded(&replica, "m1").await, Some(held("m1")));
     assert_eq!(replica.stored(&mark).await.unwrap(), EPOCH + 1);
@@ -101,7 +100,7 @@ async fn a_member_whose_upload_is_refused_is_still_waited_for() {
     assert_eq!(upload(&replica, "m1", &of_run(1_006), true).await, 422, "too far ahead of the hub");
     assert_eq!(upload(&replica, "m1", &vec![held("m1"); 9], true).await, 422);
     assert_eq!(upload(&replica, "m1", &[set(held("m1"), "metadata.name", "other")], true).await, 422);
-    replica.world.budgets.spend("m1", Write::Report, Instant::now() + Duration::from_hours(1)).unwrap();
+    replica.budgets.spend("m1", Write::Report, Instant::now() + Duration::from_hours(1)).unwrap();
     assert_eq!(upload(&replica, "m1", &of_run(5), true).await, 429);
     assert_eq!(replica.written().await, before);
     replica.close().await;

@@ -81,8 +81,6 @@ pub(crate) fn created_at(action: &RolloutAction) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;

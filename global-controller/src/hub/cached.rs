@@ -120,10 +120,10 @@ impl Cached for MemberCluster {
     /// The member as it was known before. A member of which nothing is known exists all the same, or all that its agent
     /// was told would be forgotten: it gets nothing new.
     fn in_place_of(item: &Item, _: Problem, cache: &HubCache) -> Option<Self> {
-        let known = cache.member(&item.metadata.name.clone().unwrap_or_default());
+        let known = read_before::<Self>(item, cache);
         let spec = MemberClusterSpec { cordoned: true, ..MemberClusterSpec::default() };
         let cordoned = || Self { metadata: item.metadata.clone(), spec, status: item.status() };
-        Some(known.map_or_else(cordoned, |known| known.as_ref().clone()))
+        Some(known.unwrap_or_else(cordoned))
     }
 
     fn replace(cache: &mut HubCache, objects: Vec<Self>) {
@@ -161,7 +161,7 @@ impl Cached for RolloutAction {
     /// The action as it was known before: an action is immutable. An action of which nothing is known is done by
     /// nobody.
     fn in_place_of(item: &Item, _: Problem, cache: &HubCache) -> Option<Self> {
-        cache.actions.get(item.metadata.name.as_deref()?).map(|known| known.as_ref().clone())
+        read_before(item, cache)
     }
 
     fn replace(cache: &mut HubCache, objects: Vec<Self>) {
@@ -187,6 +187,12 @@ impl Cached for RolloutAction {
     fn heard(cache: &mut HubCache) -> &mut ContactTimes {
         &mut cache.actions_heard
     }
+}
+
+/// This very object as it was read before. One of its name with another uid was deleted while nobody watched.
+fn read_before<K: Cached + Resource + Clone>(item: &Item, cache: &HubCache) -> Option<K> {
+    let known = K::known(cache, item.metadata.name.as_deref()?)?;
+    (known.uid() == item.metadata.uid).then(|| K::clone(&known))
 }
 
 /// Name and uid.

@@ -1,10 +1,9 @@
-#![allow(clippy::unwrap_used)]
-
 use rollout_core::{Concern, Target};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::test_objects::action;
 
 fn item(name: &str, generation: i64, spec: &Value) -> Item {
     let metadata =
@@ -65,6 +64,18 @@ fn item_with(more: &Value, spec: &Value) -> Item {
     let mut metadata = json!({"name": "x", "uid": "u", "resourceVersion": "1", "generation": 1});
     metadata.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     Item::of(RawValue::from_string(json!({"metadata": metadata, "spec": spec}).to_string()).unwrap()).unwrap()
+}
+
+#[test]
+fn an_object_that_can_not_be_read_is_not_taken_for_a_deleted_one_of_its_name() {
+    let mut cache = HubCache::default();
+    take::<MemberCluster>(&mut cache, &item_with(&json!({}), &json!({})));
+    take::<RolloutAction>(&mut cache, &item_with(&json!({}), &json!(action("Abort", &json!({})).spec)));
+    let [same, namesake] = ["u", "new"].map(|uid| item_with(&json!({"uid": uid}), &json!(7)));
+    assert!(RolloutAction::in_place_of(&same, problem(), &cache).is_some());
+    assert!(RolloutAction::in_place_of(&namesake, problem(), &cache).is_none(), "it would still be carried out");
+    let member = MemberCluster::in_place_of(&namesake, problem(), &cache).unwrap();
+    assert_eq!((member.metadata.uid.as_deref(), member.spec.cordoned), (Some("new"), true));
 }
 
 fn rollout_spec(image: &str) -> Value {

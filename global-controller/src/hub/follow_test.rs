@@ -1,7 +1,5 @@
 //! Lists and watches of a hub that pages, refuses, forgets and goes back.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Mutex;
@@ -11,7 +9,7 @@ use kube::client::Body;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::test_world::{open, until};
+use crate::test_world::{unread_pictures, until};
 
 /// The query strings of the requests about members.
 type Queries = Arc<Mutex<Vec<String>>>;
@@ -57,115 +55,99 @@ fn bookmark(version: &str) -> Value {
     json!({"type": "BOOKMARK", "object": {"apiVersion": "v1", "kind": "K", "metadata": {"resourceVersion": version}}})
 }
 
-fn members(world: &World) -> Vec<String> {
-    world.pictures.hub().members().map(|(name, _)| name.clone()).collect()
+fn members(pictures: &Pictures) -> Vec<String> {
+    pictures.hub().members().map(|(name, _)| name.clone()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_38_a_list_is_read_from_a_quorum_and_to_its_last_page() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
+    let pictures = unread_pictures();
     let (client, queries) = api_server(vec![page(&[member("a")], "two"), page(&[], "three"), page(&[member("b")], "")]);
-    Hub { world: &world, client }.list_all().await.unwrap();
-    assert_eq!(members(&world), ["a", "b"]);
+    Hub { pictures: &pictures, client }.list_all().await.unwrap();
+    assert_eq!(members(&pictures), ["a", "b"]);
     let queries = queries.lock().unwrap().join(" ");
     assert!(queries.contains("continue=three") && !queries.contains("resourceVersion"), "{queries}");
-    world.store.clone().close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_that_breaks_off_deletes_nothing_of_any_kind_and_lets_no_new_leader_go_on() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
+    let pictures = unread_pictures();
     let rollout =
         json!({"metadata": {"name": "r", "uid": "u"}, "spec": {"rolloutStrategy": {"canary": {"steps": []}}}});
-    world.pictures.change_hub(|hub| hub.fill(vec![serde_json::from_value(rollout).unwrap()], &["z".to_owned()]));
-    world.pictures.begin_term();
+    pictures.change_hub(|hub| hub.fill(vec![serde_json::from_value(rollout).unwrap()], &["z".to_owned()]));
+    pictures.begin_term();
     let (client, _) = api_server(vec![page(&[member("a")], "two"), refusal(410)]);
-    Hub { world: &world, client }.list_all().await.unwrap_err();
-    assert_eq!(members(&world), ["z"]);
-    assert!(world.pictures.hub().rollout("r").is_some());
-    assert!(!world.pictures.hub().is_fresh(Instant::now()));
-    world.store.clone().close().await;
+    Hub { pictures: &pictures, client }.list_all().await.unwrap_err();
+    assert_eq!(members(&pictures), ["z"]);
+    assert!(pictures.hub().rollout("r").is_some());
+    assert!(!pictures.hub().is_fresh(Instant::now()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_43_a_watch_goes_on_from_where_it_was_until_the_hub_goes_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
+    let pictures = unread_pictures();
     let added = json!({"type": "ADDED", "object": member("a")});
     let (client, queries) = api_server(vec![added, bookmark("99"), bookmark("100"), bookmark("100"), bookmark("20")]);
-    let error = Hub { world: &world, client }.watch::<MemberCluster>("9".to_owned()).await;
+    let error = Hub { pictures: &pictures, client }.watch::<MemberCluster>("9".to_owned()).await;
     assert_eq!(error.to_string(), "the hub went back from version 100 to 20");
     let queries = queries.lock().unwrap().join("&");
     let versions: Vec<_> = queries.split('&').filter_map(|pair| pair.strip_prefix("resourceVersion=")).collect();
     assert_eq!(versions, ["9", "10", "99", "100", "100"]);
-    world.store.clone().close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_40_a_refusal_is_no_sign_of_life_and_an_answer_after_silence_wakes_all_rollouts_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
-    world.pictures.change_hub(|hub| {
+    let pictures = unread_pictures();
+    pictures.change_hub(|hub| {
         hub.fill(Vec::new(), &[]);
         hub.members_heard.at = Some(Instant::now() - crate::hub::FRESH_FOR);
         Vec::new()
     });
-    let mut changes = world.pictures.bus.subscribe();
+    let mut changes = pictures.bus.subscribe();
     changes.take_dirty();
     for (answer, fresh, wakes) in
         [(refusal(403), false, false), (bookmark("9"), true, true), (bookmark("9"), true, false)]
     {
-        let hub = Hub { world: &world, client: api_server(vec![answer]).0 };
+        let hub = Hub { pictures: &pictures, client: api_server(vec![answer]).0 };
         assert_eq!(hub.watch_once::<MemberCluster>("9").await.is_ok(), fresh);
-        assert_eq!((world.pictures.hub().is_fresh(Instant::now()), changes.take_dirty().everything), (fresh, wakes));
+        assert_eq!((pictures.hub().is_fresh(Instant::now()), changes.take_dirty().everything), (fresh, wakes));
     }
-    world.store.clone().close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_has_expired_is_followed_by_a_list_which_shows_what_was_missed() {
-    let folder = tempfile::tempdir().unwrap();
-    let (world, stop) = (open(folder.path()).await, CancellationToken::new());
+    let (pictures, failures) = (unread_pictures(), Counter::default());
     let expired = json!({"type": "ERROR", "object": refusal(410)});
     let (client, _) = api_server(vec![page(&[member("old")], ""), expired, page(&[member("new")], "")]);
-    tokio::spawn(run(Arc::clone(&world), client, stop.clone()));
-    until("the second list", || members(&world) == ["new"]).await;
-    assert_eq!(world.metrics.hub_watch_failures.get(), 1);
-    stop.cancel();
-    world.store.clone().close().await;
+    tokio::spawn(run(Arc::clone(&pictures), client, Counter::clone(&failures)));
+    until("the second list", || members(&pictures) == ["new"]).await;
+    assert_eq!(failures.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_38_a_new_leader_lists_afresh_without_waiting_for_a_watch_that_hangs() {
-    let folder = tempfile::tempdir().unwrap();
-    let (world, stop) = (open(folder.path()).await, CancellationToken::new());
+    let (pictures, failures) = (unread_pictures(), Counter::default());
     let (client, queries) = api_server(vec![page(&[member("old")], ""), Value::Null, page(&[member("new")], "")]);
-    tokio::spawn(run(Arc::clone(&world), client, stop.clone()));
+    tokio::spawn(run(Arc::clone(&pictures), client, Counter::clone(&failures)));
     until("the watch", || queries.lock().unwrap().len() == 2).await;
-    world.pictures.begin_term();
-    until("a fresh picture", || world.pictures.hub().is_fresh(Instant::now())).await;
-    assert_eq!(members(&world), ["new"]);
-    assert_eq!(world.metrics.hub_watch_failures.get(), 0);
-    stop.cancel();
-    world.store.clone().close().await;
+    pictures.begin_term();
+    until("a fresh picture", || pictures.hub().is_fresh(Instant::now())).await;
+    assert_eq!(members(&pictures), ["new"]);
+    assert_eq!(failures.get(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_alert_about_an_unreadable_object_ends_when_it_is_mended_or_was_deleted_unwatched() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
+    let pictures = unread_pictures();
     let unreadable =
         ["deleted", "mended", "stays"].map(|name| json!({"metadata": member(name)["metadata"], "spec": 7}));
     let (client, _) =
         api_server(vec![page(&unreadable, ""), page(&unreadable[2..], "two"), page(&[member("mended")], "")]);
-    let hub = Hub { world: &world, client };
-    let alerted = || world.pictures.incidents.alerts().iter().map(|one| one.labels["name"].clone()).collect::<Vec<_>>();
+    let hub = Hub { pictures: &pictures, client };
+    let alerted = || pictures.incidents.alerts().iter().map(|one| one.labels["name"].clone()).collect::<Vec<_>>();
     hub.list_all().await.unwrap();
     assert_eq!(alerted(), ["deleted", "mended", "stays"]);
     hub.list_all().await.unwrap();
     hub.list::<RolloutAction>().await.unwrap();
     assert_eq!(alerted(), ["stays"]);
-    world.store.clone().close().await;
 }

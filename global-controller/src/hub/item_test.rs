@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus};
 use serde_json::{Value, json};
 

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use kube::ResourceExt as _;
 use serde_json::json;
 use serde_json::value::RawValue;

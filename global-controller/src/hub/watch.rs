@@ -15,9 +15,9 @@ use crds::{MemberCluster, RolloutAction};
 use futures::StreamExt as _;
 use kube::api::{ListParams, ObjectList, Request, WatchEvent, WatchParams};
 use kube::{Client, Resource as _};
+use prometheus_client::metrics::counter::Counter;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout};
-use tokio_util::sync::CancellationToken;
 
 use super::cached::Cached;
 use super::item::Item;
@@ -25,7 +25,7 @@ use super::{ContactTimes, HubCache, HubRollout};
 use crate::bus::Change;
 use crate::fault;
 use crate::incidents::Why;
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// A watch ends after this long: half of the 30 s after which the hub counts as silent.
 const WATCH_SECONDS: u32 = 15;
@@ -38,24 +38,20 @@ const PAGE: u32 = 500;
 /// The pause before the next attempt after a failure: the first, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
-/// Follows all kinds until told to stop.
-pub(crate) async fn run(world: Arc<World>, client: Client, stop: CancellationToken) {
-    let hub = Hub { world: &world, client };
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = hub.follow() => {}
-    }
+/// Follows all kinds, and counts the lists and watches that break.
+pub(crate) async fn run(pictures: Arc<Pictures>, client: Client, failures: Counter) {
+    Hub { pictures: &pictures, client }.follow(&failures).await;
 }
 
 struct Hub<'a> {
-    world: &'a World,
+    pictures: &'a Pictures,
     client: Client,
 }
 
 impl Hub<'_> {
-    async fn follow(&self) {
+    async fn follow(&self, failures: &Counter) {
         let mut pause = PAUSES.0;
-        let mut relist = self.world.pictures.relist.subscribe();
+        let mut relist = self.pictures.relist.subscribe();
         loop {
             relist.mark_unchanged();
             let failure = match self.list_all().await {
@@ -65,7 +61,7 @@ impl Hub<'_> {
                         error = self.watch::<HubRollout>(rollouts) => error,
                         error = self.watch::<MemberCluster>(members) => error,
                         error = self.watch::<RolloutAction>(actions) => error,
-                        // The sender lives as long as the world.
+                        // The sender lives as long as the pictures.
                         _ = relist.changed() => continue,
                     };
                     format!("the hub's watch broke: {error:#}")
@@ -73,7 +69,7 @@ impl Hub<'_> {
                 Err(error) => format!("the hub's list failed: {error:#}"),
             };
             tracing::warn!(failure, "listing again");
-            self.world.metrics.hub_watch_failures.inc();
+            failures.inc();
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSES.1);
         }
@@ -87,7 +83,7 @@ impl Hub<'_> {
             tokio::try_join!(self.list::<HubRollout>(), self.list::<MemberCluster>(), self.list::<RolloutAction>());
         let (rollouts, members, actions) = lists?;
         let versions = [rollouts.1, members.1, actions.1];
-        self.world.pictures.change_hub(|cache| {
+        self.pictures.change_hub(|cache| {
             Cached::replace(cache, rollouts.0);
             Cached::replace(cache, members.0);
             Cached::replace(cache, actions.0);
@@ -115,7 +111,7 @@ impl Hub<'_> {
                 parameters = parameters.continue_token(&token);
                 continue;
             }
-            self.world.pictures.incidents.end_unlisted::<K::Kind>(&names);
+            self.pictures.incidents.end_unlisted::<K::Kind>(&names);
             return Ok((objects, page.metadata.resource_version.context("the list has no resourceVersion")?));
         }
     }
@@ -124,20 +120,20 @@ impl Hub<'_> {
     /// look at the cache, and the runtime's other tasks go on.
     fn read<K: Cached>(&self, item: &Item) -> Option<K> {
         let name = item.metadata.name.as_deref().unwrap_or_default();
-        let known = K::known(&self.world.pictures.hub(), name);
+        let known = K::known(&self.pictures.hub(), name);
         if let Some(same) = known.and_then(|known| known.again(item)) {
             return Some(same);
         }
         let problem = match tokio::task::block_in_place(|| K::read(item)) {
             Ok(object) => {
-                self.world.pictures.incidents.end::<K::Kind>(name);
+                self.pictures.incidents.end::<K::Kind>(name);
                 return Some(object);
             }
             Err(problem) => problem,
         };
         let uid = item.metadata.uid.as_deref().unwrap_or_default();
-        self.world.pictures.incidents.note::<K::Kind>(name, uid, &Why::Unreadable(&problem.to_string()));
-        K::in_place_of(item, problem, &self.world.pictures.hub())
+        self.pictures.incidents.note::<K::Kind>(name, uid, &Why::Unreadable(&problem.to_string()));
+        K::in_place_of(item, problem, &self.pictures.hub())
     }
 
     /// Watches on and on; answers why that came to an end.
@@ -178,7 +174,7 @@ impl Hub<'_> {
             }
             WatchEvent::Deleted(json) => {
                 let gone = Item::of(json)?.metadata;
-                self.world.pictures.incidents.end::<K::Kind>(gone.name.as_deref().unwrap_or_default());
+                self.pictures.incidents.end::<K::Kind>(gone.name.as_deref().unwrap_or_default());
                 self.change(|cache| K::remove(cache, &gone));
                 gone.resource_version.unwrap_or(version)
             }
@@ -197,10 +193,10 @@ impl Hub<'_> {
     }
 
     fn change(&self, change: impl FnOnce(&mut HubCache) -> Vec<Change>) {
-        self.world.pictures.change_hub(|cache| {
+        self.pictures.change_hub(|cache| {
             let changes = change(cache);
             if changes.iter().any(|change| matches!(change, Change::Rollout { .. })) {
-                fault::pass(self.world, fault::Stage::Watch);
+                fault::pass(fault::Stage::Watch);
             }
             changes
         });

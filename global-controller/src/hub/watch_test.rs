@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use std::convert::Infallible;
 
 use axum::http::{Request as HttpRequest, Response};
@@ -7,7 +5,7 @@ use kube::client::Body;
 use serde_json::json;
 
 use super::*;
-use crate::test_world::open;
+use crate::test_world::unread_pictures;
 
 /// A rollout with this among its manifests, as JSON.
 fn rollout(name: &str, manifest: &str) -> String {
@@ -38,38 +36,34 @@ fn api_server(rollouts: &[String]) -> Client {
     Client::new(service, "default")
 }
 
-fn is_valid(world: &World, name: &str) -> Option<bool> {
-    let hub = world.pictures.hub();
+fn is_valid(pictures: &Pictures, name: &str) -> Option<bool> {
+    let hub = pictures.hub();
     Some(hub.rollout(name)?.desired().rollout().is_some())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_that_can_not_be_read_hides_no_other_one_of_its_list() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
-    let hub = Hub { world: &world, client: api_server(&[good("first"), deep("deep"), good("last")]) };
+    let pictures = unread_pictures();
+    let hub = Hub { pictures: &pictures, client: api_server(&[good("first"), deep("deep"), good("last")]) };
     let versions = hub.list_all().await.unwrap();
     assert_eq!(versions, ["9", "9", "9"]);
-    assert!(world.pictures.hub().is_complete(), "a new controller becomes ready");
-    let valid = ["first", "deep", "last"].map(|name| is_valid(&world, name));
+    assert!(pictures.hub().is_complete(), "a new controller becomes ready");
+    let valid = ["first", "deep", "last"].map(|name| is_valid(&pictures, name));
     assert_eq!(valid, [Some(true), Some(false), Some(true)]);
-    world.store.clone().close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_about_an_object_that_can_not_be_read_does_not_end_the_watch() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
-    let hub = Hub { world: &world, client: api_server(&[]) };
+    let pictures = unread_pictures();
+    let hub = Hub { pictures: &pictures, client: api_server(&[]) };
     let take_up = |kind: &str, object: String| {
         let event = format!(r#"{{"type": "{kind}", "object": {object}}}"#);
         hub.take_up::<HubRollout>(serde_json::from_str(&event).unwrap(), "1".to_owned()).unwrap()
     };
     take_up("ADDED", good("r"));
-    assert_eq!(is_valid(&world, "r"), Some(true));
+    assert_eq!(is_valid(&pictures, "r"), Some(true));
     assert_eq!(take_up("MODIFIED", deep("r")), "5", "the version reached");
-    assert_eq!(is_valid(&world, "r"), Some(false));
+    assert_eq!(is_valid(&pictures, "r"), Some(false));
     take_up("DELETED", deep("r"));
-    assert_eq!((is_valid(&world, "r"), world.pictures.hub().has_ended("uid-r")), (None, true));
-    world.store.clone().close().await;
+    assert_eq!((is_valid(&pictures, "r"), pictures.hub().has_ended("uid-r")), (None, true));
 }

@@ -336,7 +336,6 @@ fn with(mut names: Names, label: String) -> Names {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn query(marked: &str) -> Option<String> {

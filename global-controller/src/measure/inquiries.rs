@@ -45,6 +45,8 @@ pub(crate) enum Silence {
 /// The questions to members that are on their way.
 #[derive(Debug, Default)]
 pub(crate) struct Inquiries {
+    /// A name for this process that no other that ever ran has.
+    unique: String,
     made: AtomicU64,
     state: Mutex<State>,
 }
@@ -73,16 +75,19 @@ pub(crate) struct Waiting<'a> {
 }
 
 impl Inquiries {
-    /// Opens a question. `unique` tells this process from all others that ever made one.
+    pub fn new(unique: String) -> Self {
+        Self { unique, ..Self::default() }
+    }
+
+    /// Opens a question.
     pub fn open(
         &self,
-        unique: &str,
         member: &str,
         (queries, at_millis): (Vec<String>, i64),
         now: Instant,
     ) -> Result<Waiting<'_>, Silence> {
         let number = self.made.fetch_add(1, Ordering::Relaxed);
-        let id = format!("{unique}-{number}");
+        let id = format!("{}-{number}", self.unique);
         let within_millis = u64::try_from(WITHIN.as_millis()).unwrap_or(u64::MAX);
         let inquiry = Inquiry { id: id.clone(), at_millis, within_millis, queries };
         let (sender, answers) = oneshot::channel();
@@ -198,11 +203,10 @@ impl Drop for Waiting<'_> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn open<'a>(inquiries: &'a Inquiries, member: &str) -> Waiting<'a> {
-        inquiries.open("c1-1", member, (vec!["up".to_owned()], 7), Instant::now()).unwrap()
+        inquiries.open(member, (vec!["up".to_owned()], 7), Instant::now()).unwrap()
     }
 
     fn finding(member: &str, id: &str) -> Finding {
@@ -212,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_counts_for_the_question_that_is_open_and_once() {
-        let inquiries = Inquiries::default();
+        let inquiries = Inquiries::new("c1-1".to_owned());
         let waiting = open(&inquiries, "m1");
         let [inquiry] = inquiries.take("m1", Instant::now()).try_into().unwrap();
         assert_eq!((inquiry.at_millis, inquiry.queries), (7, vec!["up".to_owned()]));

@@ -170,7 +170,6 @@ fn moved(back: Duration, offset: Option<&Offset>, fixed: bool) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,7 +1,5 @@
 //! The number of questions that a round takes, and whose answer goes to whom when a server fails.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::StatusCode;
 use rollout_core::{About, Answer as Plain, MEMBER_MARK};
 use serde_json::json;

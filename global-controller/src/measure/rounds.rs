@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use federated_store::{Fence, Op, TxnOutcome, When};
+use federated_store::{Fence, Op, Store, TxnOutcome, When};
 use rollout_core::{
     Answer, AnsweredAsk, Ask, DueMeasurements, Measurement, Millis, Sample, SampleKey, Whom, measurements_due, round_of,
 };
@@ -16,6 +16,7 @@ use tracing::Instrument as _;
 use super::questions::{self, WantedQuery};
 use super::{Moments, members, promql};
 use crate::bus::Dirty;
+use crate::pictures::Pictures;
 use crate::world::World;
 use crate::{clock, keys, past, records};
 
@@ -146,7 +147,7 @@ async fn round(world: Arc<World>, fence: Fence, uid: String, asked: DueMeasureme
     let DueMeasurements { asks, obsolete, next_at: _ } = asked;
     let (samples, kept) = measure(&world, &uid, asks).await;
     let operations = kept.into_iter().chain(operations(&uid, &samples, &obsolete)).collect();
-    let written = write(&world, fence, &uid, operations).await;
+    let written = write(&world.pictures, &world.store, fence, &uid, operations).await;
     let word = if written == WriteOutcome::Yes { "ok" } else { "error" };
     world.metrics.observe("measure", word, started);
     written
@@ -182,7 +183,7 @@ async fn measure(world: &World, uid: &str, asks: Vec<Ask>) -> (Vec<(SampleKey, S
 async fn answers(world: &World, asked: &[Ask]) -> Vec<Vec<Answer>> {
     let of_members: Option<Vec<(&str, &Ask)>> = asked.iter().map(of_member).collect();
     if let Some(asks) = of_members {
-        return members::answers(world, &asks).await;
+        return members::answers(&world.pictures, &world.inquiries, &world.metrics.questions, &asks).await;
     }
     let wanted: Vec<WantedQuery<'_>> = asked.iter().flat_map(|ask| wanted(ask, Moments::At(ask.at))).collect();
     let answers = questions::answers(&world.sources, &wanted).await;
@@ -245,14 +246,14 @@ fn operations(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]
 
 /// Writes samples on condition that the rollout is as it was seen: if its records were removed meanwhile, nothing would
 /// ever remove the samples.
-async fn write(world: &World, fence: Fence, uid: &str, operations: Vec<Op>) -> WriteOutcome {
+async fn write(pictures: &Pictures, store: &Store, fence: Fence, uid: &str, operations: Vec<Op>) -> WriteOutcome {
     for some in operations.chunks(WRITTEN_AT_ONCE) {
-        let Some(revision) = world.pictures.mirror().rollout(uid).map(|stored| stored.header_revision) else {
+        let Some(revision) = pictures.mirror().rollout(uid).map(|stored| stored.header_revision) else {
             return WriteOutcome::Yes;
         };
         let unchanged = When::At { key: keys::header(uid), revision };
-        match world.store.txn(Some(fence), vec![unchanged], some.to_vec()).await {
-            Ok(TxnOutcome::Committed { revision }) => world.pictures.await_mirror(revision).await,
+        match store.txn(Some(fence), vec![unchanged], some.to_vec()).await {
+            Ok(TxnOutcome::Committed { revision }) => pictures.await_mirror(revision).await,
             Ok(TxnOutcome::Fenced) => return WriteOutcome::Fenced,
             Ok(TxnOutcome::Conflict { .. }) => return WriteOutcome::No,
             Err(error) => {

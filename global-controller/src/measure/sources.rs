@@ -111,7 +111,6 @@ impl Sources {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::config::{Credentials, Headers, ServerTls};
 

@@ -1,8 +1,5 @@
 //! A test's rollout whose gate is open, and a Prometheus that answers as the test says.
 
-#![allow(clippy::unwrap_used)]
-
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,8 +15,8 @@ use crate::config::{Settings, SourceConfig};
 use crate::keys;
 use crate::pictures::{Look, Pictures};
 use crate::records::{HeaderRecord, PlanRecord, ReachRecord, put};
-use crate::test_world::{mirrored, names, serve, write};
-use crate::world::World;
+use crate::test_replica::Replica;
+use crate::test_world::{names, serve};
 
 /// The time for which the gate has been open. Its interval is an hour, so one measurement is due, and no second one.
 const OPEN_FOR: Millis = 90 * 60 * 1000;
@@ -72,15 +69,15 @@ pub(super) fn metric(name: &str, range: &str) -> Value {
     json!({"name": name, "query": query, "condition": "value < 1"})
 }
 
-/// A world whose rollout "u" has updated so many members and is in a pause. Without a Prometheus, agents are asked.
-pub(super) async fn gated(folder: &Path, members: usize, metrics: &[Value], source: Option<&Prometheus>) -> Arc<World> {
-    let (world, members) = (mirrored(folder).await, names(members));
+/// A replica whose rollout "u" has updated so many members and is in a pause. Without a Prometheus, agents are asked.
+pub(super) async fn gated(members: usize, metrics: &[Value], source: Option<&Prometheus>) -> Replica {
+    let (replica, members) = (Replica::mirrored().await, names(members));
     let sources: Vec<_> = source.iter().map(|source| source.config.clone()).collect();
     let gates =
         GateSettings { sources: sources.iter().map(|one| one.name.clone()).collect(), ..GateSettings::default() };
-    world.set_settings(Settings { gates: Arc::new(gates), sources, ..Settings::default() });
+    replica.set_settings(Settings { gates: Arc::new(gates), sources, ..Settings::default() });
     let heard = ReachRecord { reachable: true, since: 1, last_heard: 1 };
-    write(&world, members.iter().map(|name| put(keys::reach(name), &heard).unwrap()).collect()).await;
+    replica.write(members.iter().map(|name| put(keys::reach(name), &heard).unwrap()).collect()).await;
     let rollout = json!({
         "metadata": {"name": "checkout", "uid": "u", "generation": 1, "finalizers": [FINALIZER]},
         "spec": {
@@ -90,25 +87,25 @@ pub(super) async fn gated(folder: &Path, members: usize, metrics: &[Value], sour
             "analysis": {"from": if source.is_some() { "Hub" } else { "Member" }, "interval": 3_600, "metrics": metrics},
         },
     });
-    world.pictures.change_hub(|hub| hub.fill(vec![serde_json::from_value(rollout).unwrap()], &members));
-    let (state, inputs) = until_pause(&world.pictures);
-    write(&world, vec![put(keys::header("u"), &HeaderRecord::of(&state)).unwrap()]).await;
+    replica.pictures.change_hub(|hub| hub.fill(vec![serde_json::from_value(rollout).unwrap()], &members));
+    let (state, inputs) = until_pause(&replica.pictures);
+    replica.write(vec![put(keys::header("u"), &HeaderRecord::of(&state)).unwrap()]).await;
     let mut then = vec![put(keys::plan("u"), &PlanRecord::of(&state)).unwrap()];
     for name in &members {
         then.push(put(keys::member("u", name), &state.members[name]).unwrap());
         then.push(put(keys::assignment(name, "checkout"), &inputs.assignments[name].spec).unwrap());
     }
-    write(&world, then).await;
+    replica.write(then).await;
     // The store has given the fences that reports must name.
-    let assigned = world.pictures.mirror().assigned("u");
+    let assigned = replica.pictures.mirror().assigned("u");
     let reports = assigned.iter().map(|(name, one)| put(keys::report(name, "checkout"), &obeyed(&one.spec)).unwrap());
-    write(&world, reports.collect()).await;
-    world
+    replica.write(reports.collect()).await;
+    replica
 }
 
 /// The measurements that the gate asks for now.
-pub(super) fn due(world: &World) -> DueMeasurements {
-    let look = world.pictures.look("u", &world.pictures.member_facts());
+pub(super) fn due(replica: &Replica) -> DueMeasurements {
+    let look = replica.pictures.look("u", &replica.pictures.member_facts());
     measurements_due(&look.state, &look.inputs)
 }
 

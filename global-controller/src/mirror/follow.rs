@@ -5,28 +5,22 @@ use std::time::Duration;
 
 use federated_store::{Change as StoreChange, ReadError, Store, WatchEvent};
 use futures::StreamExt as _;
-use tokio_util::sync::CancellationToken;
 
 use super::Mirror;
 use crate::keys;
-use crate::world::World;
+use crate::pictures::Pictures;
 
 /// Keys of one page.
 const PAGE: usize = 1_000;
 /// The pause before reading again when no leader confirmed a read.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The pause before asking again how far the store is.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(300);
 
-/// Follows the store until told to stop or the store is closed.
-pub(crate) async fn run(world: Arc<World>, stop: CancellationToken) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = follow(&world) => {}
-    }
-}
-
-async fn follow(world: &World) {
+/// Follows the store until it is closed.
+pub(crate) async fn follow(pictures: Arc<Pictures>, store: Store) {
     loop {
-        let mut loaded = match load(&world.store).await {
+        let mut loaded = match load(&store).await {
             Ok(loaded) => loaded,
             Err(ReadError::Closed) => return,
             Err(ReadError::Unavailable) => {
@@ -34,11 +28,24 @@ async fn follow(world: &World) {
                 continue;
             }
         };
-        world.pictures.replace_mirror(std::mem::take(&mut loaded.mirror));
-        if !watch(world, &loaded).await {
+        pictures.replace_mirror(std::mem::take(&mut loaded.mirror));
+        if !watch(&pictures, &store, &loaded).await {
             return;
         }
         tracing::warn!("the mirror fell behind the store's history; reading everything again");
+    }
+}
+
+/// Waits until the mirror shows everything that was committed before the call. A new leader's may be far behind.
+pub(crate) async fn catch_up(pictures: &Pictures, store: &Store) {
+    loop {
+        match store.range("", None, 1).await {
+            Ok(page) => return pictures.await_mirror(page.revision).await,
+            Err(error) => {
+                tracing::warn!(%error, "the store can't be read; trying again");
+                tokio::time::sleep(CATCH_UP_PAUSE).await;
+            }
+        }
     }
 }
 
@@ -88,15 +95,15 @@ async fn load(store: &Store) -> Result<FirstRead, ReadError> {
 }
 
 /// Applies the changes of the store to the mirror. True: history was missed; false: the store was closed.
-async fn watch(world: &World, loaded: &FirstRead) -> bool {
-    let mut events = world.store.watch("", loaded.first_revision);
+async fn watch(pictures: &Pictures, store: &Store, loaded: &FirstRead) -> bool {
+    let mut events = store.watch("", loaded.first_revision);
     while let Some(event) = events.next().await {
         match event {
             WatchEvent::Changes { revision, changes } => {
                 let fresh: Vec<_> = changes.into_iter().filter(|one| !loaded.covers(&one.key, revision)).collect();
-                world.pictures.apply_to_mirror(&fresh, revision);
+                pictures.apply_to_mirror(&fresh, revision);
             }
-            WatchEvent::Progress { revision } => world.pictures.apply_to_mirror(&[], revision),
+            WatchEvent::Progress { revision } => pictures.apply_to_mirror(&[], revision),
             WatchEvent::Resync { .. } => return true,
         }
     }
@@ -105,7 +112,6 @@ async fn watch(world: &World, loaded: &FirstRead) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use federated_store::Op;
     use rollout_core::HeardAlert;
     use serde_json::json;

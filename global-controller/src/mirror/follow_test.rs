@@ -1,37 +1,35 @@
 //! A mirror whose first read took several pages, while the leader went on writing.
 
-#![allow(clippy::unwrap_used)]
-
 use federated_store::Op;
 use rollout_core::RolloutState;
 use serde_json::json;
 
 use super::*;
 use crate::records::{HeaderRecord, PlanRecord, put};
-use crate::test_scene::{MEMBERS, checkout, in_time};
-use crate::test_world::{open, pictures};
+use crate::test_objects::{MEMBERS, checkout};
+use crate::test_replica::Replica;
+use crate::test_world::{in_time, pictures};
 
 /// The mirror of a replica whose first page ends with this key, and is read before the second transaction.
 async fn read_across(last: &str, transactions: [Vec<Op>; 2]) -> Mirror {
-    let folder = tempfile::tempdir().unwrap();
-    let world = open(folder.path()).await;
+    let replica = Replica::unread().await;
     let (mut mirror, mut pages) = (Mirror::default(), Vec::new());
     for (then, is_first) in transactions.into_iter().zip([true, false]) {
-        world.store.txn(None, Vec::new(), then).await.unwrap();
-        let page = world.store.range("", None, PAGE).await.unwrap();
+        replica.store.txn(None, Vec::new(), then).await.unwrap();
+        let page = replica.store.range("", None, PAGE).await.unwrap();
         pages.push((is_first.then(|| last.to_owned()), page.revision));
         for item in page.items.into_iter().filter(|item| (item.key.as_str() <= last) == is_first) {
             mirror.apply(&StoreChange { key: item.key, value: Some(item.value) }, item.revision);
         }
     }
-    world.pictures.replace_mirror(mirror);
+    replica.pictures.replace_mirror(mirror);
     let loaded = FirstRead { mirror: Mirror::default(), first_revision: pages[0].1, pages };
     tokio::select! {
-        _ = watch(&world, &loaded) => {}
-        () = in_time(world.catch_up()) => {}
+        _ = watch(&replica.pictures, &replica.store, &loaded) => {}
+        () = in_time(replica.catch_up()) => {}
     }
-    world.store.clone().close().await;
-    world.pictures.mirror().clone()
+    replica.close().await;
+    replica.pictures.mirror().clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]

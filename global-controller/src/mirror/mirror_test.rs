@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use bytes::Bytes;
 use crds::{
     AssignedRollout, AssignedWorkload, Fence, IfMissing, Intent, OnDeadline, OnDrift, Outcome, Payload, Revision,

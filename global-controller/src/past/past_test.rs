@@ -1,14 +1,11 @@
 //! The past as it is written to the journal of a real store, and told from there.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::{MetricRound, Revision, RunList, Verdict};
 use rollout_core::GateId;
 
 use super::*;
 use crate::clock;
-use crate::test_scene::Scene;
-use crate::test_world::write;
+use crate::test_replica::Replica;
 
 /// A rollout after so many runs, which have all ended.
 fn after(name: &str, uid: &str, runs: i64) -> RolloutState {
@@ -27,8 +24,8 @@ fn after(name: &str, uid: &str, runs: i64) -> RolloutState {
 }
 
 /// Writes the decision that ends the runs after the first number, up to the second.
-async fn end(scene: &Scene, name: &str, uid: &str, (from, to): (i64, i64)) {
-    write(&scene.world, vec![ended(&after(name, uid, from), &after(name, uid, to)).unwrap().unwrap()]).await;
+async fn end(replica: &Replica, name: &str, uid: &str, (from, to): (i64, i64)) {
+    replica.write(vec![ended(&after(name, uid, from), &after(name, uid, to)).unwrap().unwrap()]).await;
 }
 
 fn numbers(list: &RunList) -> Vec<i64> {
@@ -64,36 +61,36 @@ fn a_run_is_kept_by_the_decision_that_ends_it_and_by_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_tell_each_run_of_a_rollout_once_the_latest_first() {
-    let scene = Scene::open().await;
+    let replica = Replica::open().await;
     for runs in [(0, 1), (1, 2), (2, 4), (4, 5)] {
-        end(&scene, "checkout-eu", "other", runs).await;
-        end(&scene, "checkout", "u", runs).await;
+        end(&replica, "checkout-eu", "other", runs).await;
+        end(&replica, "checkout", "u", runs).await;
     }
-    scene.put(RUNS.key(unsigned(clock::now_millis()), "checkout_u_x"), &"garbage").await;
-    let first = list(&scene.world, Some("checkout"), None, 2).await.unwrap();
+    replica.put(RUNS.key(unsigned(clock::now_millis()), "checkout_u_x"), &"garbage").await;
+    let first = list(&replica.store, Some("checkout"), None, 2).await.unwrap();
     assert_eq!(numbers(&first), [5, 4, 3], "the runs of one decision stay together");
-    let rest = list(&scene.world, Some("checkout"), first.next.as_deref(), 10).await.unwrap();
+    let rest = list(&replica.store, Some("checkout"), first.next.as_deref(), 10).await.unwrap();
     assert_eq!((numbers(&rest), rest.next), (vec![2, 1], None));
-    assert_eq!(list(&scene.world, None, None, 100).await.unwrap().runs.len(), 10);
-    scene.close().await;
+    assert_eq!(list(&replica.store, None, None, 100).await.unwrap().runs.len(), 10);
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_story_has_nothing_of_another_run_or_of_a_recreated_rollout() {
-    let scene = Scene::open().await;
-    end(&scene, "checkout", "u", (0, 2)).await;
-    end(&scene, "checkout", "u2", (0, 3)).await;
+    let replica = Replica::open().await;
+    end(&replica, "checkout", "u", (0, 2)).await;
+    end(&replica, "checkout", "u2", (0, 3)).await;
     for (uid, run, number) in [("u", 1, 1), ("u", 2, 2), ("u2", 1, 3)] {
         let record = DecisionRecord { number, run, at: clock::now_millis(), ..DecisionRecord::default() };
         // A reader finds a decision in both places if it is moved between the two reads.
-        scene.put(crate::keys::decision(uid, number), &record).await;
-        write(&scene.world, vec![decided(uid, &record).unwrap()]).await;
+        replica.put(crate::keys::decision(uid, number), &record).await;
+        replica.write(vec![decided(uid, &record).unwrap()]).await;
     }
-    let told = story(&scene.world, "u", 1).await.unwrap().unwrap();
+    let told = story(&replica.pictures, &replica.store, "u", 1).await.unwrap().unwrap();
     assert_eq!((told.record.uid.as_str(), told.record.run.run), ("u", 1));
     assert_eq!(told.decisions.iter().map(|one| one.number).collect::<Vec<_>>(), [1]);
-    assert_eq!(story(&scene.world, "u", 3).await.unwrap(), None);
-    scene.close().await;
+    assert_eq!(story(&replica.pictures, &replica.store, "u", 3).await.unwrap(), None);
+    replica.close().await;
 }
 
 #[test]
@@ -107,8 +104,8 @@ fn only_the_first_round_of_a_minute_or_of_a_gate_is_kept_for_good() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_curve_is_thinned_evenly_and_ends_with_its_last_round_in_full() {
-    let (scene, began) = (Scene::open().await, clock::now_millis() - MINUTE);
-    end(&scene, "checkout", "u", (0, 1)).await;
+    let (replica, began) = (Replica::open().await, clock::now_millis() - MINUTE);
+    end(&replica, "checkout", "u", (0, 1)).await;
     let metric = MetricRound { members: [("m1".to_owned(), 0.5)].into(), ..MetricRound::default() };
     let mut operations = Vec::new();
     for at in began..began + 400 {
@@ -116,12 +113,12 @@ async fn a_long_curve_is_thinned_evenly_and_ends_with_its_last_round_in_full() {
         operations.extend(measured("u", &round, &Samples::new(), &[sample(0, at)]).unwrap());
     }
     for some in operations.chunks(100) {
-        write(&scene.world, some.to_vec()).await;
+        replica.write(some.to_vec()).await;
     }
-    let rounds = story(&scene.world, "u", 1).await.unwrap().unwrap().rounds;
+    let rounds = story(&replica.pictures, &replica.store, "u", 1).await.unwrap().unwrap().rounds;
     let times: Vec<Millis> = rounds.iter().map(|round| round.at - began).collect();
     assert_eq!(times, (1..400).step_by(2).collect::<Vec<Millis>>());
     assert!(rounds[0].metrics["errors"].members.is_empty());
     assert_eq!(rounds[199].metrics["errors"], metric);
-    scene.close().await;
+    replica.close().await;
 }

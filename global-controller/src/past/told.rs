@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crds::{DecisionRecord, PastLimits, Round, RunList, RunRecord, RunStory, time_from_millis};
-use federated_store::{Book, JournalPage, JournalRecord, Lifetime, PassedLimit, ReadError};
+use federated_store::{Book, JournalPage, JournalRecord, Lifetime, PassedLimit, ReadError, Store};
 use rollout_core::{Millis, PastRun, RolloutState};
 
 use super::{RUNS, curves_of, decisions_of, payload_lines};
 use crate::keys;
+use crate::pictures::Pictures;
 use crate::records::read;
-use crate::world::World;
 
 /// Records that are looked through for one answer: a filter may pass over many.
 const LOOKED_THROUGH: usize = 50_000;
@@ -54,13 +54,13 @@ pub(crate) fn told_run(past: &PastRun) -> crds::PastRun {
 
 /// The runs that have ended, the latest first: of one rollout, or of all.
 pub(crate) async fn list(
-    world: &World,
+    store: &Store,
     rollout: Option<&str>,
     before: Option<&str>,
     limit: usize,
 ) -> Result<RunList, ReadError> {
     let mut list = RunList::default();
-    let mut pages = Pages { before: before.and_then(cursor), ..Pages::of(world, RUNS, PAGE) };
+    let mut pages = Pages { before: before.and_then(cursor), ..Pages::of(store, RUNS, PAGE) };
     let wanted = |record: &JournalRecord| rollout.is_none_or(|name| record.name.split('_').next() == Some(name));
     for _ in 0..LOOKED_THROUGH / PAGE {
         let Some(page) = pages.next().await? else { break };
@@ -84,7 +84,7 @@ pub(crate) async fn list(
 
 /// The records of a book, page by page, the newest first.
 struct Pages<'a> {
-    world: &'a World,
+    store: &'a Store,
     book: Book<'a>,
     at_once: usize,
     /// Time and name of the last record that was read.
@@ -93,8 +93,8 @@ struct Pages<'a> {
 }
 
 impl<'a> Pages<'a> {
-    fn of(world: &'a World, book: Book<'a>, at_once: usize) -> Self {
-        Self { world, book, at_once, before: None, has_ended: false }
+    fn of(store: &'a Store, book: Book<'a>, at_once: usize) -> Self {
+        Self { store, book, at_once, before: None, has_ended: false }
     }
 
     /// The next page; none after the last.
@@ -103,7 +103,7 @@ impl<'a> Pages<'a> {
             return Ok(None);
         }
         let before = self.before.as_ref().map(|(at, name)| (*at, name.as_str()));
-        let page = self.world.store.journal(self.book, before, self.at_once).await?;
+        let page = self.store.journal(self.book, before, self.at_once).await?;
         self.before = page.records.last().map(|last| (last.at_millis, last.name.clone()));
         self.has_ended = !page.more;
         Ok(Some(page))
@@ -116,9 +116,14 @@ fn cursor(text: &str) -> Option<(u64, String)> {
 }
 
 /// One run with what was decided and measured in it; none if nobody knows of it.
-pub(crate) async fn story(world: &World, uid: &str, number: i64) -> Result<Option<RunStory>, ReadError> {
+pub(crate) async fn story(
+    pictures: &Pictures,
+    store: &Store,
+    uid: &str,
+    number: i64,
+) -> Result<Option<RunStory>, ReadError> {
     let present = {
-        let mirror = world.pictures.mirror();
+        let mirror = pictures.mirror();
         let state = mirror.rollout(uid).map(|stored| &stored.state);
         state.and_then(|state| {
             let run = state.history.runs.iter().find(|run| run.number == number)?;
@@ -128,17 +133,17 @@ pub(crate) async fn story(world: &World, uid: &str, number: i64) -> Result<Optio
     // The journal also knows how many members an earlier run had.
     let record = match present {
         Some(record) if record.run.outcome.is_none() || record.members > 0 => Some(record),
-        present => find(world, uid, number).await?.or(present),
+        present => find(store, uid, number).await?.or(present),
     };
     let Some(record) = record else { return Ok(None) };
-    let (decisions, limits) = decisions(world, uid, number).await?;
+    let (decisions, limits) = decisions(store, uid, number).await?;
     let trace_id = crds::trace_id(uid, number);
-    Ok(Some(RunStory { record, trace_id, decisions, rounds: rounds(world, uid, number).await?, limits }))
+    Ok(Some(RunStory { record, trace_id, decisions, rounds: rounds(store, uid, number).await?, limits }))
 }
 
 /// The record of a run whose rollout no longer has it.
-async fn find(world: &World, uid: &str, number: i64) -> Result<Option<RunRecord>, ReadError> {
-    let mut pages = Pages::of(world, RUNS, PAGE);
+async fn find(store: &Store, uid: &str, number: i64) -> Result<Option<RunRecord>, ReadError> {
+    let mut pages = Pages::of(store, RUNS, PAGE);
     for _ in 0..LOOKED_THROUGH / PAGE {
         let Some(page) = pages.next().await? else { break };
         for record in page.records.iter().filter(|record| record.name.split('_').nth(1) == Some(uid)) {
@@ -153,13 +158,13 @@ async fn find(world: &World, uid: &str, number: i64) -> Result<Option<RunRecord>
 
 /// The decisions that aren't in the journal yet, of one rollout or of all: so many keys are read at once.
 pub(crate) async fn recent_decisions(
-    world: &World,
+    store: &Store,
     prefix: &str,
     at_once: usize,
 ) -> Result<Vec<DecisionRecord>, ReadError> {
     let (mut records, mut after) = (Vec::new(), None::<String>);
     loop {
-        let page = world.store.range(prefix, after.as_deref(), at_once).await?;
+        let page = store.range(prefix, after.as_deref(), at_once).await?;
         records.extend(page.items.iter().filter_map(|item| read::<DecisionRecord>(&item.key, &item.value)));
         after = page.items.last().map(|item| item.key.clone());
         // Each rollout keeps some hundred, so a question about all of many rollouts reads the first ones only.
@@ -170,7 +175,7 @@ pub(crate) async fn recent_decisions(
 }
 
 /// The decisions of a run, in their order: the latest, which are keys of their own, and those in the journal.
-async fn decisions(world: &World, uid: &str, run: i64) -> Result<(Vec<DecisionRecord>, PastLimits), ReadError> {
+async fn decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<DecisionRecord>, PastLimits), ReadError> {
     let mut decisions: BTreeMap<u64, DecisionRecord> = BTreeMap::new();
     let mut add = |record: Option<DecisionRecord>| {
         if let Some(record) = record.filter(|record| record.run == run) {
@@ -178,11 +183,11 @@ async fn decisions(world: &World, uid: &str, run: i64) -> Result<(Vec<DecisionRe
         }
     };
     // In this order none is missed that is moved meanwhile.
-    for record in recent_decisions(world, &keys::decisions_of(uid), DECISIONS_AT_ONCE).await? {
+    for record in recent_decisions(store, &keys::decisions_of(uid), DECISIONS_AT_ONCE).await? {
         add(Some(record));
     }
     let book = decisions_of(uid, run);
-    let page = world.store.journal(Book { lifetime: Lifetime::Lasting, name: &book }, None, MAX_DECISIONS).await?;
+    let page = store.journal(Book { lifetime: Lifetime::Lasting, name: &book }, None, MAX_DECISIONS).await?;
     for record in &page.records {
         add(read(&record.name, &record.value));
     }
@@ -192,11 +197,11 @@ async fn decisions(world: &World, uid: &str, run: i64) -> Result<(Vec<DecisionRe
 
 /// The rounds of a run: each as long as they are kept, else one a minute; of very many some, without the values of each
 /// member.
-async fn rounds(world: &World, uid: &str, run: i64) -> Result<Vec<Round>, ReadError> {
+async fn rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Round>, ReadError> {
     let book = curves_of(uid, run);
     let mut rounds: BTreeMap<Millis, Round> = BTreeMap::new();
     for lifetime in [Lifetime::Brief, Lifetime::Lasting] {
-        let (mut pages, mut count) = (Pages::of(world, Book { lifetime, name: &book }, ROUNDS_AT_ONCE), 0);
+        let (mut pages, mut count) = (Pages::of(store, Book { lifetime, name: &book }, ROUNDS_AT_ONCE), 0);
         while count < MAX_ROUNDS.0
             && let Some(page) = pages.next().await?
         {

@@ -1,7 +1,5 @@
 //! The pictures by themselves: no store, no hub and no runtime.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::{AgentInfo, ClusterScopeRollout, MemberCluster, MemberClusterSpec};
 use rollout_core::{DesiredState, Map, MemberFacts, Reachability};
 use serde_json::{Value, json};

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::millis;
+use crate::measure::Inquiries;
+use crate::pictures::Pictures;
 use crate::world::World;
 
 /// The time between two requests: short against the 15 s after which a member is silent, long against the cost of a
@@ -42,22 +44,28 @@ pub(crate) async fn run(world: Arc<World>, client: reqwest::Client, stop: Cancel
         let Some(url) = leadership.url.filter(|_| leadership.leader.as_deref() != Some(world.id.as_str())) else {
             continue;
         };
-        if let Err(error) = exchange(&world, &client, &url).await {
+        if let Err(error) = exchange(&world.pictures, &world.inquiries, &client, &url).await {
             tracing::debug!(error = crate::logging::with_causes(&error), "the leader did not take the heartbeats");
         }
     }
 }
 
-async fn exchange(world: &World, client: &reqwest::Client, leader: &str) -> reqwest::Result<()> {
-    let fresh = world.pictures.presence().take_fresh(Instant::now());
+async fn exchange(
+    pictures: &Pictures,
+    inquiries: &Inquiries,
+    client: &reqwest::Client,
+    leader: &str,
+) -> reqwest::Result<()> {
+    let fresh = pictures.presence().take_fresh(Instant::now());
     for batch in fresh.chunks(MAX_HEARTBEATS) {
-        send(world, client, leader, batch).await?;
+        send(pictures, inquiries, client, leader, batch).await?;
     }
-    if fresh.is_empty() { send(world, client, leader, &[]).await } else { Ok(()) }
+    if fresh.is_empty() { send(pictures, inquiries, client, leader, &[]).await } else { Ok(()) }
 }
 
 async fn send(
-    world: &World,
+    pictures: &Pictures,
+    inquiries: &Inquiries,
     client: &reqwest::Client,
     leader: &str,
     batch: &[(String, Duration)],
@@ -66,13 +74,13 @@ async fn send(
     let body = Heartbeats { heartbeats: heartbeats.collect() };
     let url = format!("{}/v1/heartbeats", leader.trim_end_matches('/'));
     let answer = client.post(url).timeout(DEADLINE).json(&body).send().await?.error_for_status()?;
-    let Ages { age_millis, inquiries } = answer.json().await?;
+    let Ages { age_millis, inquiries: handed } = answer.json().await?;
     let now = Instant::now();
-    for (member, inquiries) in inquiries {
-        world.inquiries.put(&member, inquiries, now);
-        world.pictures.streams.wake(&member);
+    for (member, questions) in handed {
+        inquiries.put(&member, questions, now);
+        pictures.streams.wake(&member);
     }
-    world.pictures.hear_elsewhere(age_millis);
+    pictures.hear_elsewhere(age_millis);
     Ok(())
 }
 

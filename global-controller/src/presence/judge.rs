@@ -13,7 +13,6 @@ use super::SILENT_AFTER;
 use crate::bus::Change;
 use crate::pictures::Pictures;
 use crate::records::{ReachRecord, put};
-use crate::world::World;
 use crate::{clock, keys};
 
 /// The time between two looks at the clock: silence is noticed this much late at most.
@@ -24,11 +23,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const KEYS: usize = 4;
 
 /// Judges while this replica leads.
-pub(crate) async fn run(world: Arc<World>, fence: Fence, stop: CancellationToken) {
+pub(crate) async fn run(pictures: Arc<Pictures>, store: Store, fence: Fence, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
-        () = notice_silence(&world.pictures) => {}
-        () = write_down(&world.pictures, &world.store, fence) => {}
+        () = notice_silence(&pictures) => {}
+        () = write_down(&pictures, &store, fence) => {}
     }
 }
 

@@ -1,13 +1,12 @@
 //! The records of who is heard, across a change of the leader and a hub that is not read yet.
 
-#![allow(clippy::unwrap_used)]
-
 use futures::FutureExt as _;
 
 use super::*;
 use crate::presence::GRACE;
 use crate::records::Ahead;
-use crate::test_world::{commit, mirrored, names, pictures, until, write};
+use crate::test_replica::Replica;
+use crate::test_world::{commit, names, pictures, until};
 
 fn heard(member: &str) -> Op {
     put(keys::reach(member), &ReachRecord { reachable: true, since: 1, last_heard: 1 }).unwrap()
@@ -61,19 +60,17 @@ fn deleting_a_member_that_was_ahead_of_the_store_clears_that_while_its_agent_sti
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_taken_for_deleted_only_once_the_hub_was_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let world = mirrored(folder.path()).await;
-    write(&world, vec![heard("m000"), heard("gone")]).await;
-    world.pictures.begin_term();
-    let fence = world.store.leadership().borrow().fence.unwrap();
-    let mut writing = Box::pin(write_down(&world.pictures, &world.store, fence));
+    let replica = Replica::mirrored().await;
+    replica.write(vec![heard("m000"), heard("gone")]).await;
+    replica.pictures.begin_term();
+    let mut writing = Box::pin(write_down(&replica.pictures, &replica.store, replica.fence));
     // Its first look, at a hub without any member.
     assert!(writing.as_mut().now_or_never().is_none());
-    world.pictures.change_hub(|hub| hub.fill(Vec::new(), &names(1)));
+    replica.pictures.change_hub(|hub| hub.fill(Vec::new(), &names(1)));
     tokio::select! {
         () = writing => unreachable!("it never ends"),
-        () = until("the deleted member's records to go", || reach(&world.pictures, "gone").is_none()) => {}
+        () = until("the deleted member's records to go", || reach(&replica.pictures, "gone").is_none()) => {}
     }
-    assert!(reach(&world.pictures, "m000").is_some());
-    world.store.clone().close().await;
+    assert!(reach(&replica.pictures, "m000").is_some());
+    replica.close().await;
 }

@@ -124,8 +124,6 @@ fn spent<'a>(actions: impl Iterator<Item = &'a RolloutAction>, now: Millis) -> V
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use serde_json::json;
 
     use super::*;

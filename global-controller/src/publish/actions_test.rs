@@ -1,7 +1,5 @@
 //! The outcomes of actions as the hub is told them, and the deletion of old ones.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
@@ -9,7 +7,7 @@ use super::*;
 use crate::keys;
 use crate::records::put;
 use crate::test_hub::NotingHub;
-use crate::test_scene::{action, checkout};
+use crate::test_objects::{action, checkout};
 use crate::test_world::{commit, pictures};
 
 /// The status that is written of an action, if any, to a hub whose `checkout` has this uid.

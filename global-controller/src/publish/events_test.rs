@@ -1,7 +1,5 @@
 //! Events on their way to a hub that takes them, is away, or hangs.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::http::StatusCode;
@@ -10,7 +8,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::test_hub::NotingHub;
-use crate::test_scene::{in_time, until};
+use crate::test_world::{in_time, until};
 
 /// A queue that ends after the events of one decision.
 fn queued(messages: &[&str]) -> mpsc::Receiver<Notice> {
@@ -54,7 +52,7 @@ async fn a_hub_that_hangs_does_not_keep_the_replica_from_ending() {
     let (mut hub, stop) = (NotingHub::new(StatusCode::OK), CancellationToken::new());
     hub.hangs_at = Some("/events");
     let publishing = tokio::spawn(run("c".to_owned(), hub.client(), queued(&["one"]), stop.clone()));
-    until(|| !hub.take().is_empty()).await;
+    until("a request", || !hub.take().is_empty()).await;
     stop.cancel();
     in_time(publishing).await.unwrap();
 }

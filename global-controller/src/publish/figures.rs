@@ -245,7 +245,6 @@ impl Collector for Figures {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use prometheus_client::encoding::text::encode;
     use serde_json::{Value, json};
 

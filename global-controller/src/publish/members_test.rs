@@ -1,7 +1,5 @@
 //! A member's status, as people read it to find out why a member is not heard.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::StatusCode;
 use federated_store::Op;
 use serde_json::Value;

@@ -1,7 +1,5 @@
 //! The publisher's choices: which objects it looks at, when it tries again, and when it lets a rollout go.
 
-#![allow(clippy::unwrap_used)]
-
 use axum::http::StatusCode;
 use crds::FINALIZER;
 use serde_json::json;
@@ -9,10 +7,11 @@ use serde_json::json;
 use super::*;
 use crate::keys;
 use crate::test_hub::NotingHub;
-use crate::test_scene::{Scene, action, checkout};
+use crate::test_objects::{action, checkout};
+use crate::test_replica::Replica;
 
-fn publisher<'a>(scene: &'a Scene, hub: &NotingHub) -> Publisher<'a> {
-    Publisher { world: &scene.world, client: hub.client(), retries: BTreeMap::new() }
+pub(super) fn publisher<'a>(replica: &'a Replica, hub: &NotingHub) -> Publisher<'a> {
+    Publisher { pictures: &replica.pictures, metrics: &replica.metrics, client: hub.client(), retries: BTreeMap::new() }
 }
 
 fn rollout() -> Object {
@@ -21,11 +20,11 @@ fn rollout() -> Object {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_change_reaches_the_objects_that_show_it_in_their_own_lane() {
-    let scene = Scene::open().await;
-    scene.list(vec![checkout(&json!({}))]);
-    scene.world.pictures.change_hub(|hub| hub.put(action("Abort", &json!({}))));
-    let claims = scene.world.pictures.hub().rollout("checkout").unwrap().targets().into_iter().collect();
-    let publisher = publisher(&scene, &NotingHub::new(StatusCode::OK));
+    let replica = Replica::open().await;
+    replica.list(vec![checkout(&json!({}))]);
+    replica.pictures.change_hub(|hub| hub.put(action("Abort", &json!({}))));
+    let claims = replica.pictures.hub().rollout("checkout").unwrap().targets().into_iter().collect();
+    let publisher = publisher(&replica, &NotingHub::new(StatusCode::OK));
     let member = |name: &str| Object::Member(name.to_owned());
     let with_action = vec![rollout(), Object::Action("a1".to_owned())];
     for (dirty, expected) in [
@@ -38,14 +37,14 @@ async fn each_change_reaches_the_objects_that_show_it_in_their_own_lane() {
             [Lane::Rollouts, Lane::Members].map(|lane| publisher.concerned(lane, dirty.clone(), false, Instant::now()));
         assert_eq!(found, expected.map(BTreeSet::from_iter), "{dirty:?}");
     }
-    scene.close().await;
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_write_is_tried_again_unasked_ever_more_slowly_until_it_succeeds() {
-    let scene = Scene::open().await;
-    scene.list(vec![checkout(&json!({}))]);
-    let mut publisher = publisher(&scene, &NotingHub::new(StatusCode::FORBIDDEN));
+    let replica = Replica::open().await;
+    replica.list(vec![checkout(&json!({}))]);
+    let mut publisher = publisher(&replica, &NotingHub::new(StatusCode::FORBIDDEN));
     let mut due = BTreeSet::from([rollout()]);
     for seconds in [1, 2, 4, 8, 16, 30, 30] {
         let before = Instant::now();
@@ -58,24 +57,24 @@ async fn a_failed_write_is_tried_again_unasked_ever_more_slowly_until_it_succeed
     publisher.client = NotingHub::new(StatusCode::OK).client();
     publisher.publish(due).await;
     assert!(publisher.retries.is_empty());
-    scene.close().await;
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_rollout_keeps_our_finalizer_until_its_release_is_committed() {
-    let (scene, hub) = (Scene::open().await, NotingHub::new(StatusCode::OK));
+    let (replica, hub) = (Replica::open().await, NotingHub::new(StatusCode::OK));
     let written = async |finalizers: &[&str]| {
         let metadata = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": finalizers});
-        scene.list(vec![checkout(&json!({"metadata": metadata}))]);
-        publisher(&scene, &hub).publish([rollout()].into()).await;
+        replica.list(vec![checkout(&json!({"metadata": metadata}))]);
+        publisher(&replica, &hub).publish([rollout()].into()).await;
         hub.take().into_iter().find_map(|(_, body)| body["metadata"].get("finalizers").cloned())
     };
     assert_eq!(written(&[FINALIZER, "theirs"]).await, None, "the store may have lost the rollout");
     for (released, expected) in [(false, None), (true, Some(json!(["theirs"])))] {
         let header = json!({"name": "checkout", "uid": "u", "deleting": true, "finalizerReleased": released});
-        scene.put(keys::header("u"), &header).await;
+        replica.put(keys::header("u"), &header).await;
         assert_eq!(written(&[FINALIZER, "theirs"]).await, expected);
     }
     assert_eq!(written(&["theirs"]).await, None, "it is not put on again");
-    scene.close().await;
+    replica.close().await;
 }

@@ -7,20 +7,25 @@ use kube::{Client, ResourceExt as _};
 use rollout_core::{ConditionFact, Map, MemberFacts, is_recovering};
 use serde_json::json;
 
+use super::Figures;
 use super::write::{patch_metadata, write_status};
 use crate::clock;
 use crate::fault;
 use crate::hub::HubRollout;
 use crate::loss::Loss;
 use crate::pictures::Pictures;
-use crate::world::World;
 
 /// Brings one object up to date; false when it was.
-pub(super) async fn publish(world: &World, client: &Client, uid: &str, facts: &Map<MemberFacts>) -> Result<bool> {
-    let Some(object) = world.pictures.hub().rollout_by_uid(uid).cloned() else { return Ok(false) };
+pub(super) async fn publish(
+    pictures: &Pictures,
+    figures: &Figures,
+    client: &Client,
+    uid: &str,
+    facts: &Map<MemberFacts>,
+) -> Result<bool> {
+    let Some(object) = pictures.hub().rollout_by_uid(uid).cloned() else { return Ok(false) };
     if object.metadata.deletion_timestamp.is_some() {
-        let released =
-            world.pictures.mirror().rollout(uid).is_some_and(|stored| stored.state.header.finalizer_released);
+        let released = pictures.mirror().rollout(uid).is_some_and(|stored| stored.state.header.finalizer_released);
         if released && object.has_finalizer() {
             return set_finalizer(client, &object, false).await;
         }
@@ -28,20 +33,20 @@ pub(super) async fn publish(world: &World, client: &Client, uid: &str, facts: &M
         return set_finalizer(client, &object, true).await;
     }
     let before = object.status.clone().unwrap_or_default();
-    if is_unknown(&world.pictures, uid, &before, facts) {
+    if is_unknown(pictures, uid, &before, facts) {
         // By what the hub knows the run is adopted: it is not overwritten.
         let after = ClusterScopeRolloutStatus { waiting_on: Some(learning()), ..before.clone() };
         return if after == before { Ok(false) } else { write_status(client, &**object, &after).await };
     }
-    let summary = world.pictures.summary(uid, facts);
+    let summary = pictures.summary(uid, facts);
     let mut after = summary.status;
     after.conditions = conditions(&before.conditions, &summary.conditions, after.observed_generation);
-    let tell = || world.metrics.rollouts.tell(&object.name_any(), &before, &after, clock::now_millis());
+    let tell = || figures.tell(&object.name_any(), &before, &after, clock::now_millis());
     if after == before {
         tell();
         return Ok(false);
     }
-    fault::pass(world, fault::Stage::Publish);
+    fault::pass(fault::Stage::Publish);
     let written = write_status(client, &**object, &after).await?;
     tell();
     Ok(written)

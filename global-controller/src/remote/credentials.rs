@@ -164,7 +164,6 @@ async fn line(path: &Path) -> Result<String, Error> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     async fn header(credentials: Credentials) -> Result<Option<HeaderValue>, Error> {

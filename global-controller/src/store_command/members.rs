@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use federated_store::{Member, Role, admin};
+use federated_store::{Member, Role, Wish, admin};
 
 use super::output::Output;
 use super::{CONFIG, Connection, ID, read_config};
@@ -63,20 +63,15 @@ pub struct Common {
 
 /// Runs the subcommand, and prints the members as they are then.
 pub(super) async fn run(command: MembersCommand) -> Result<()> {
-    let (MembersCommand::List(common)
-    | MembersCommand::Add { common, .. }
-    | MembersCommand::Promote { common, .. }
-    | MembersCommand::Remove { common, .. }) = &command;
+    let (common, wish) = match command {
+        MembersCommand::List(common) => (common, Wish::List),
+        MembersCommand::Add { common, number, id, url } => (common, Wish::AddLearner { number, id, url }),
+        MembersCommand::Promote { common, id } => (common, Wish::Promote { id }),
+        MembersCommand::Remove { common, id } => (common, Wish::Remove { id }),
+    };
     let Connection { client, cluster, urls } =
         Connection::new(&read_config(&common.config, common.own.as_deref())?).await?;
-    let members = match &command {
-        MembersCommand::List(_) => admin::members(&client, &cluster, &urls).await,
-        MembersCommand::Add { number, id, url, .. } => {
-            admin::add_learner(&client, &cluster, &urls, *number, id, url).await
-        }
-        MembersCommand::Promote { id, .. } => admin::promote(&client, &cluster, &urls, id).await,
-        MembersCommand::Remove { id, .. } => admin::remove(&client, &cluster, &urls, id).await,
-    }?;
+    let members = admin::ask(&client, &cluster, &urls, &wish).await?;
     common.output.print(&members, |members| table(members))
 }
 
@@ -102,7 +97,6 @@ fn line(Member { number, id, url, role, leader, progress }: &Member) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use federated_store::MemberProgress;
 
     use super::*;

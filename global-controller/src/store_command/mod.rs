@@ -66,7 +66,8 @@ impl ConfigArguments {
     }
 }
 
-fn read_config(path: &std::path::Path, id: Option<&str>) -> Result<Config> {
+/// Reads the configuration that a command line names.
+pub(crate) fn read_config(path: &std::path::Path, id: Option<&str>) -> Result<Config> {
     Config::read(path, id, None).with_context(|| format!("unfit configuration '{}'", path.display()))
 }
 

@@ -186,9 +186,7 @@ fn round(run: u64, number: u64, at: u64) -> Value {
 
 /// Resident memory of this process in MB.
 fn resident() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1000.0
+    e2e::process::resident_kibibytes(std::process::id()).unwrap() as f64 / 1000.0
 }
 
 fn size(folder: &Path) -> u64 {

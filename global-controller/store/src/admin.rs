@@ -29,35 +29,8 @@ pub enum Error {
     Store(#[from] WriteError),
 }
 
-/// All replicas, linearizable.
-pub async fn members(client: &reqwest::Client, cluster: &str, urls: &[String]) -> Result<Vec<Member>, Error> {
-    ask(client, cluster, urls, &Wish::List).await
-}
-
-/// Adds a replica without a vote; see [`crate::Embedded::add_learner`].
-pub async fn add_learner(
-    client: &reqwest::Client,
-    cluster: &str,
-    urls: &[String],
-    number: u64,
-    id: &str,
-    url: &str,
-) -> Result<Vec<Member>, Error> {
-    let (id, url) = (id.to_owned(), url.to_owned());
-    ask(client, cluster, urls, &Wish::AddLearner { number, id, url }).await
-}
-
-/// Gives a learner a vote; see [`crate::Embedded::promote`].
-pub async fn promote(client: &reqwest::Client, cluster: &str, urls: &[String], id: &str) -> Result<Vec<Member>, Error> {
-    ask(client, cluster, urls, &Wish::Promote { id: id.to_owned() }).await
-}
-
-/// Removes a replica for good; see [`crate::Embedded::remove`].
-pub async fn remove(client: &reqwest::Client, cluster: &str, urls: &[String], id: &str) -> Result<Vec<Member>, Error> {
-    ask(client, cluster, urls, &Wish::Remove { id: id.to_owned() }).await
-}
-
-async fn ask(client: &reqwest::Client, cluster: &str, urls: &[String], wish: &Wish) -> Result<Vec<Member>, Error> {
+/// Brings a wish to the first replica that takes it. Returns the members as they are afterwards.
+pub async fn ask(client: &reqwest::Client, cluster: &str, urls: &[String], wish: &Wish) -> Result<Vec<Member>, Error> {
     let mut reasons = Vec::new();
     for url in urls {
         match ask_one(client, cluster, url, wish).await? {

@@ -2,13 +2,7 @@
 
 /// Logs and ends the process at once, without running anything that could still write or send.
 pub(crate) fn end(what: &str, error: &dyn std::error::Error) -> ! {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
+    let text = crate::transport::hello::describe(error);
     tracing::error!(error = text, "{what}: the process ends");
     eprintln!("{what}: {text}: the process ends");
     std::process::abort()

@@ -17,9 +17,10 @@ use crate::disk::Layout;
 use crate::disk::identity::Identity;
 use crate::disk::space::LogSpace;
 use crate::history::History;
-use crate::inbox::{Command, ReadLost};
+use crate::inbox::Command;
 use crate::journal::{self, Book, Files, JournalPage};
 use crate::leadership::Leadership;
+use crate::received::ReceivedSnapshots;
 use crate::roster::Roster;
 use crate::transport::forward::{self, TxnAnswer};
 use crate::watch::Watch;
@@ -101,12 +102,13 @@ pub(crate) struct Shared {
     pub(crate) log_space: OnceLock<Arc<LogSpace>>,
     pub(crate) operations: Semaphore,
     pub(crate) snapshot_reception: Semaphore,
+    pub(crate) received: ReceivedSnapshots,
     /// Backups sent at once.
     pub(crate) backups: Arc<Semaphore>,
     /// Nothing new is begun any more.
     pub(crate) closed: CancellationToken,
     /// Threads end without finishing what they were given.
-    pub(crate) abandoned: Arc<AtomicBool>,
+    pub(crate) abandoned: AtomicBool,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
     /// Held while the folder's beginning is written and the threads are started.
     pub(crate) starting: tokio::sync::Mutex<()>,
@@ -183,7 +185,7 @@ impl Embedded {
 
     /// Changes under `prefix` with revisions above `from`, in order, as this replica learns of them.
     pub fn watch(&self, prefix: &str, from: u64) -> Watch {
-        Watch::new(Arc::clone(&self.shared.history), self.shared.closed.clone(), prefix, from)
+        crate::watch::of_history(Arc::clone(&self.shared.history), self.shared.closed.clone(), prefix, from)
     }
 
     /// The leader, as it changes.
@@ -254,13 +256,13 @@ impl Shared {
             return Err(if self.closed.is_cancelled() { ReadError::Closed } else { ReadError::Unavailable });
         }
         match timeout_at(deadline, answered).await {
-            Ok(Ok(Ok(()))) => Ok(()),
-            Ok(Ok(Err(ReadLost))) | Err(_) => Err(ReadError::Unavailable),
+            Ok(Ok(confirmed)) => confirmed,
+            Err(_) => Err(ReadError::Unavailable),
             Ok(Err(_)) => Err(ReadError::Closed),
         }
     }
 
-    /// Checks a transaction, and does as [`Shared::write`] does.
+    /// Checks a transaction, brings it to the leader, wherever that is, and its outcome back.
     pub(crate) async fn txn(
         &self,
         fence: Option<Fence>,
@@ -268,11 +270,6 @@ impl Shared {
         then: Vec<Op>,
     ) -> Result<TxnOutcome, WriteError> {
         let txn = Txn::new(fence, when, then).map_err(|error| WriteError::Invalid { reason: error.to_string() })?;
-        self.write(txn).await
-    }
-
-    /// Brings a transaction to the leader, wherever it is, and its outcome back.
-    async fn write(&self, txn: Txn) -> Result<TxnOutcome, WriteError> {
         let deadline = Instant::now() + WRITE_DEADLINE;
         let _permit = self.permit(deadline).await?;
         let mut leadership = self.leadership.subscribe();
@@ -329,17 +326,28 @@ impl Shared {
 
     /// Proposes a transaction on this replica.
     pub(crate) async fn write_here(&self, txn: Txn, deadline: Instant) -> Result<TxnAnswer, WriteError> {
+        match self.propose(|answer| Command::Txn { txn, answer }, deadline).await? {
+            ProposalOutcome::Applied(outcome) => Ok(TxnAnswer::Outcome(outcome)),
+            ProposalOutcome::NotLeader => Ok(TxnAnswer::NotLeader),
+            ProposalOutcome::Overloaded => Err(not_applied("too much is proposed and not yet committed")),
+            ProposalOutcome::Replaced => Err(not_applied("another leader took over before it was committed")),
+            ProposalOutcome::Unknown => Err(unknown("another leader took over")),
+        }
+    }
+
+    /// Gives the node a command that goes into the log, and waits for its answer.
+    pub(crate) async fn propose<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command,
+        deadline: Instant,
+    ) -> Result<T, WriteError> {
         let (answer, answered) = oneshot::channel();
         self.check_proposable()?;
-        if self.inbox.try_send(Command::Txn { txn, answer }).is_err() {
+        if self.inbox.try_send(command(answer)).is_err() {
             return Err(not_applied("the replica is overloaded or closed"));
         }
         match timeout_at(deadline, answered).await {
-            Ok(Ok(ProposalOutcome::Applied(outcome))) => Ok(TxnAnswer::Outcome(outcome)),
-            Ok(Ok(ProposalOutcome::NotLeader)) => Ok(TxnAnswer::NotLeader),
-            Ok(Ok(ProposalOutcome::Overloaded)) => Err(not_applied("too much is proposed and not yet committed")),
-            Ok(Ok(ProposalOutcome::Replaced)) => Err(not_applied("another leader took over before it was committed")),
-            Ok(Ok(ProposalOutcome::Unknown)) => Err(unknown("another leader took over")),
+            Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(_)) => Err(unknown("the store was closed before an answer came")),
             Err(_) => Err(unknown("no answer within the deadline")),
         }
@@ -347,7 +355,7 @@ impl Shared {
 
     /// Refuses what would not fit into the log, before it is appended anywhere; what is left is for term and vote, and
     /// for what another leader sends.
-    pub(crate) fn check_proposable(&self) -> Result<(), WriteError> {
+    fn check_proposable(&self) -> Result<(), WriteError> {
         if self.closed.is_cancelled() {
             return Err(not_applied("the store is closed"));
         }

@@ -1,7 +1,7 @@
 //! The last revisions in memory, shared by all watchers: a watcher is a position in it, not a queue of its own.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{PoisonError, RwLock};
 
 use store_node::{Change, Changes};
 use tokio::sync::watch;
@@ -11,7 +11,7 @@ const SCAN_REVISIONS: usize = 4096;
 
 #[derive(Debug)]
 struct Ring {
-    items: VecDeque<Arc<Changes>>,
+    items: VecDeque<Changes>,
     bytes: usize,
     /// Changes of revisions above this one are all held.
     floor: u64,
@@ -60,7 +60,7 @@ impl History {
         ring.latest = latest;
         for changes in revisions {
             ring.bytes += size(&changes);
-            ring.items.push_back(Arc::new(changes));
+            ring.items.push_back(changes);
         }
         while ring.items.len() > self.max_revisions || ring.bytes > self.max_bytes {
             let Some(oldest) = ring.items.pop_front() else { break };

@@ -1,10 +1,10 @@
 //! The thread for slow work: snapshots of the state, and the end of a repair.
 
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
 
-use store_node::SharedTable;
-
-use crate::disk::{Layout, repair, snapshot};
+use crate::disk::{repair, snapshot};
+use crate::handle::Shared;
 use crate::inbox::Command;
 
 /// Chores that may wait; more of the same kind would do nothing new.
@@ -20,10 +20,8 @@ pub(crate) enum Chore {
 }
 
 pub(crate) struct Housekeeper {
-    pub(crate) table: SharedTable,
-    pub(crate) layout: Layout,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) chores: Receiver<Chore>,
-    pub(crate) inbox: SyncSender<Command>,
 }
 
 impl Housekeeper {
@@ -40,8 +38,8 @@ impl Housekeeper {
 
     fn snapshot(&self) {
         // Keys and values are shared, so the copy is of pointers, and the node waits only for it and not for the disk.
-        let table = self.table.read().clone();
-        let answer = match snapshot::save(&self.layout.snapshots(), &table) {
+        let table = self.shared.table.read().clone();
+        let answer = match snapshot::save(&self.shared.layout.snapshots(), &table) {
             Ok(file) => {
                 tracing::info!(index = file.position.index, keys = table.len(), "snapshot written");
                 Command::SnapshotTaken(table.meta())
@@ -51,14 +49,14 @@ impl Housekeeper {
                 Command::SnapshotFailed
             }
         };
-        if let Err(error) = snapshot::prune(&self.layout.snapshots()) {
+        if let Err(error) = snapshot::prune(&self.shared.layout.snapshots()) {
             tracing::warn!(%error, "failed to remove old snapshots");
         }
-        let _ = self.inbox.send(answer);
+        let _ = self.shared.inbox.send(answer);
     }
 
     fn end_repair(&self) {
-        match repair::finish(&self.layout) {
+        match repair::finish(&self.shared.layout) {
             Ok(()) => tracing::info!("this replica is repaired and votes again"),
             Err(error) => tracing::warn!(%error, "failed to forget a repair; it is done again at the next start"),
         }

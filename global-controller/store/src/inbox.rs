@@ -8,12 +8,10 @@ use store_node::{
 };
 use tokio::sync::oneshot;
 
+use crate::handle::ReadError;
+
 /// Commands that may wait. Callers hold a permit each, peers' messages are dropped when it is full.
 pub(crate) const INBOX: usize = 16 * 1024;
-
-/// A transaction or read that the node can't answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReadLost;
 
 /// One command to the node's thread.
 #[derive(Debug)]
@@ -22,7 +20,7 @@ pub(crate) enum Command {
     Txn { txn: Txn, answer: oneshot::Sender<ProposalOutcome> },
     ChangeMembership { change: MembershipChange, answer: oneshot::Sender<MembershipOutcome> },
     Progress { answer: oneshot::Sender<Vec<Progress>> },
-    Read { answer: oneshot::Sender<Result<(), ReadLost>> },
+    Read { answer: oneshot::Sender<Result<(), ReadError>> },
     Persisted(u64),
     Unreachable(u64),
     SnapshotReceived { message: Box<SnapshotMessage>, table: Box<Table>, file: PathBuf, answer: oneshot::Sender<()> },

@@ -45,7 +45,7 @@ pub use etcd_config::{EtcdConfig, EtcdTls, EtcdUser};
 pub use handle::{Embedded, Page, ReadError, WriteError};
 pub use journal::{Book, JournalEnd, JournalLimits, JournalPage, JournalRecord, Lifetime, PassedLimit};
 pub use leadership::Leadership;
-pub use members::{Member, MemberProgress};
+pub use members::{Member, MemberProgress, Wish};
 pub use store::Store;
 pub use store_node::{
     Change, Fence, KeyValue, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, Role, SnapshotPolicy, TxnOutcome,

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::ReplicaConfig;
-use crate::handle::{Embedded, ReadError, Shared, WriteError, not_applied, unknown};
+use crate::handle::{Shared, WriteError, not_applied, unknown};
 use crate::inbox::Command;
 use crate::journal::listed;
 use crate::roster::Roster;
@@ -52,10 +52,16 @@ pub struct MemberProgress {
 
 /// A request about the members, for the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Wish {
+#[allow(missing_docs, reason = "the names of the fields say it")]
+pub enum Wish {
+    /// Lists all replicas, linearizable.
     List,
+    /// Adds a replica without a vote. It must run with an empty folder and be configured to join, and neither its
+    /// number nor its name may ever have belonged to another replica.
     AddLearner { number: u64, id: String, url: String },
+    /// Gives a learner that has caught up a vote.
     Promote { id: String },
+    /// Removes a replica for good: its number and its name can't be used again. A leader hands over first.
     Remove { id: String },
 }
 
@@ -65,34 +71,6 @@ pub(crate) enum WishAnswer {
     Members(Vec<Member>),
     /// Nothing was done: the replica doesn't lead.
     NotLeader,
-}
-
-impl Embedded {
-    /// All replicas, linearizable, with how far each has come.
-    pub async fn members(&self) -> Result<Vec<Member>, ReadError> {
-        match self.shared().grant(Wish::List).await {
-            Ok(members) => Ok(members),
-            Err(_) if self.shared().closed.is_cancelled() => Err(ReadError::Closed),
-            Err(_) => Err(ReadError::Unavailable),
-        }
-    }
-
-    /// Adds a replica without a vote. It must run with an empty folder and be configured to join, and neither its
-    /// number nor its name may ever have belonged to another replica. Returns the members after the change.
-    pub async fn add_learner(&self, number: u64, id: &str, url: &str) -> Result<Vec<Member>, WriteError> {
-        self.shared().grant(Wish::AddLearner { number, id: id.to_owned(), url: url.to_owned() }).await
-    }
-
-    /// Gives a learner that has caught up a vote. Returns the members after the change.
-    pub async fn promote(&self, id: &str) -> Result<Vec<Member>, WriteError> {
-        self.shared().grant(Wish::Promote { id: id.to_owned() }).await
-    }
-
-    /// Removes a replica for good: its number and its name can't be used again. A leader hands over first. Returns the
-    /// members after the change.
-    pub async fn remove(&self, id: &str) -> Result<Vec<Member>, WriteError> {
-        self.shared().grant(Wish::Remove { id: id.to_owned() }).await
-    }
 }
 
 impl Shared {
@@ -131,13 +109,12 @@ impl Shared {
             self.check_journal_without(number).await?;
         }
         loop {
-            match self.change_here(change.clone(), deadline).await? {
+            match self.propose(|answer| Command::ChangeMembership { change: change.clone(), answer }, deadline).await? {
                 MembershipOutcome::Applied(_) => return self.list_unconfirmed(deadline).await,
                 MembershipOutcome::NotLeader => return Ok(WishAnswer::NotLeader),
-                MembershipOutcome::Refused { reason } if !reason.is_temporary() => {
-                    return Err(not_applied(reason.to_string()));
-                }
-                MembershipOutcome::Refused { reason } if Instant::now() + RETRY_PAUSE >= deadline => {
+                MembershipOutcome::Refused { reason }
+                    if !reason.is_temporary() || Instant::now() + RETRY_PAUSE >= deadline =>
+                {
                     return Err(not_applied(reason.to_string()));
                 }
                 MembershipOutcome::Refused { .. } => tokio::time::sleep(RETRY_PAUSE).await,
@@ -186,19 +163,6 @@ impl Shared {
             count => {
                 Err(not_applied(format!("the others still fetch {count} files of the journal: try again in a minute")))
             }
-        }
-    }
-
-    async fn change_here(&self, change: MembershipChange, deadline: Instant) -> Result<MembershipOutcome, WriteError> {
-        let (answer, answered) = oneshot::channel();
-        self.check_proposable()?;
-        if self.inbox.try_send(Command::ChangeMembership { change, answer }).is_err() {
-            return Err(not_applied("the replica is overloaded or closed"));
-        }
-        match timeout_at(deadline, answered).await {
-            Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(_)) => Err(unknown("the store was closed before an answer came")),
-            Err(_) => Err(unknown("no answer within the deadline")),
         }
     }
 

@@ -3,22 +3,19 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use store_node::{
     Batch, Input, MembershipOutcome, Node, Outputs, ProposalOutcome, ReplicaView, RequestId, SharedTable,
 };
-use tokio::sync::{oneshot, watch};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::oneshot;
 
-use crate::handle::Shared;
-use crate::history::History;
+use crate::handle::{ReadError, Shared};
 use crate::housekeeping::Chore;
-use crate::inbox::{Command, ReadLost};
+use crate::inbox::Command;
 use crate::leadership::Leadership;
-use crate::received::ReceivedSnapshots;
 use crate::transport::Links;
 
 /// Commands taken into one step; proposals among them share one entry batch and one message to each follower.
@@ -32,17 +29,11 @@ const HAND_OVER_TICKS: u32 = 20;
 
 pub(crate) struct NodeThread {
     pub(crate) node: Node<SharedTable>,
-    pub(crate) tick: Duration,
     pub(crate) commands: Receiver<Command>,
     pub(crate) batches: Sender<Batch>,
     pub(crate) chores: SyncSender<Chore>,
     pub(crate) links: Links,
-    pub(crate) history: Arc<History>,
-    pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) received: Arc<ReceivedSnapshots>,
-    pub(crate) abandoned: Arc<AtomicBool>,
-    pub(crate) closed: CancellationToken,
     pub(crate) requests: Requests,
 }
 
@@ -51,7 +42,7 @@ pub(crate) struct NodeThread {
 pub(crate) struct Requests {
     next: RequestId,
     txns: HashMap<RequestId, oneshot::Sender<ProposalOutcome>>,
-    reads: HashMap<RequestId, oneshot::Sender<Result<(), ReadLost>>>,
+    reads: HashMap<RequestId, oneshot::Sender<Result<(), ReadError>>>,
     changes: HashMap<RequestId, oneshot::Sender<MembershipOutcome>>,
     snapshot: Option<(u64, PathBuf, oneshot::Sender<()>)>,
 }
@@ -79,9 +70,9 @@ impl Requests {
                 let _ = answer.send(outcome);
             }
         }
-        for (ids, answer) in [(reads, Ok(())), (lost, Err(ReadLost))] {
+        for (ids, answer) in [(reads, Ok(())), (lost, Err(ReadError::Unavailable))] {
             for waiting in ids.iter().filter_map(|id| self.reads.remove(id)) {
-                let _ = waiting.send(answer);
+                let _ = waiting.send(answer.clone());
             }
         }
     }
@@ -92,14 +83,15 @@ impl NodeThread {
     pub(crate) fn run(mut self) {
         let _guard = crate::fatal::PanicGuard("node");
         // Connections, watchers and the keeper of the journal end with the node.
-        let _closing = self.closed.clone().drop_guard();
+        let _closing = self.shared.closed.clone().drop_guard();
         self.step(if self.alone() { vec![Input::Campaign] } else { Vec::new() });
-        let mut next_tick = Instant::now() + self.tick;
+        let tick = self.shared.config.config.tick;
+        let mut next_tick = Instant::now() + tick;
         let mut closing: Option<u32> = None;
         loop {
             let mut inputs = Vec::new();
             let close = self.collect(next_tick, &mut inputs);
-            if self.abandoned.load(Ordering::Relaxed) {
+            if self.shared.abandoned.load(Ordering::Relaxed) {
                 return;
             }
             if close && closing.is_none() {
@@ -111,13 +103,13 @@ impl NodeThread {
                 if !self.shared.removed.load(Ordering::Relaxed) {
                     inputs.push(Input::Tick);
                 }
-                next_tick = (next_tick + self.tick).max(now.checked_sub(self.tick * MOST_TICKS_BEHIND).unwrap_or(now));
+                next_tick = (next_tick + tick).max(now.checked_sub(tick * MOST_TICKS_BEHIND).unwrap_or(now));
                 closing = closing.map(|left| left.saturating_sub(1));
             }
             self.step(inputs);
             self.follow_membership();
             if closing.is_some_and(|left| left == 0 || self.may_end()) {
-                self.leadership.send_replace(Leadership::default());
+                self.shared.leadership.send_replace(Leadership::default());
                 return;
             }
         }
@@ -138,7 +130,7 @@ impl NodeThread {
     fn show_leader(&self, view: ReplicaView) {
         let shown = Leadership::describe(&self.shared.roster.borrow(), view);
         let removed = self.shared.removed.load(Ordering::Relaxed);
-        self.leadership.send_replace(if removed { Leadership::default() } else { shown });
+        self.shared.leadership.send_replace(if removed { Leadership::default() } else { shown });
     }
 
     /// True when nobody waits for this replica any more: neither callers, nor the others for a new leader.
@@ -195,7 +187,7 @@ impl NodeThread {
             Command::Unreachable(peer) => Input::Unreachable { peer },
             Command::SnapshotReceived { message, table, file, answer } => {
                 let index = message.meta().position.index;
-                self.received.offer(index, &file);
+                self.shared.received.offer(index, &file);
                 self.requests.snapshot = Some((index, file, answer));
                 Input::Snapshot { message, table }
             }
@@ -253,9 +245,9 @@ impl NodeThread {
             let _ = self.batches.send(batch);
         }
         if let Some(revision) = replaced {
-            self.history.restart(revision);
+            self.shared.history.restart(revision);
         }
-        self.history.extend(changes);
+        self.shared.history.extend(changes);
         self.requests.answer(proposals, membership_answers, &reads, &lost_reads);
         for order in snapshots {
             self.links.send_snapshot(order);
@@ -279,7 +271,7 @@ impl NodeThread {
         let wanted =
             batches.iter().any(|batch| batch.snapshot.as_ref().is_some_and(|meta| meta.position.index == index));
         if !wanted {
-            self.received.withdraw(index, &file);
+            self.shared.received.withdraw(index, &file);
             if let Err(error) = std::fs::remove_file(&file) {
                 tracing::warn!(%error, "failed to remove a snapshot that wasn't needed");
             }

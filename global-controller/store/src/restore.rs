@@ -104,10 +104,10 @@ pub fn prepare_next(backup: &Backup, request: &Request) -> Result<(), Error> {
     let next = swap::next(&request.data_dir);
     let unfinished = next.with_added_extension("tmp");
     let failed = |source| Error::Io { path: next.clone(), source };
-    swap::remove(&unfinished).map_err(failed)?;
+    files::remove_folder(&unfinished).map_err(failed)?;
     if next.exists() {
         // By a rename, so that no start finds half of it.
-        files::publish(&next, &unfinished).and_then(|()| swap::remove(&unfinished)).map_err(failed)?;
+        files::publish(&next, &unfinished).and_then(|()| files::remove_folder(&unfinished)).map_err(failed)?;
     }
     prepare(backup, &Request { data_dir: unfinished.clone(), ..request.clone() })?;
     files::publish(&unfinished, &next).map_err(failed)
@@ -115,10 +115,7 @@ pub fn prepare_next(backup: &Backup, request: &Request) -> Result<(), Error> {
 
 fn check_empty(folder: &Path) -> Result<(), Error> {
     let failed = |source| Error::Io { path: folder.to_owned(), source };
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        other => other.map_err(failed)?,
-    };
+    let Some(entries) = files::if_there(fs::read_dir(folder)).map_err(failed)? else { return Ok(()) };
     let mut names = Vec::new();
     for entry in entries {
         let name = entry.map_err(failed)?.file_name();
@@ -167,11 +164,8 @@ pub(crate) fn found(layout: &Layout, restored: &BackupMark, options: &recover::O
 
 /// Removes the backup once the store begins with a snapshot of its own.
 pub(crate) fn forget(layout: &Layout) {
-    match fs::remove_file(layout.restored()) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(%error, "failed to remove the backup that the store began from");
-        }
-        _ => {}
+    if let Err(error) = files::if_there(fs::remove_file(layout.restored())) {
+        tracing::warn!(%error, "failed to remove the backup that the store began from");
     }
 }
 

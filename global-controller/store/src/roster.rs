@@ -129,8 +129,6 @@ pub(crate) fn compare(config: &CheckedConfig, membership: &Membership) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use store_node::Position;
 
     use super::*;

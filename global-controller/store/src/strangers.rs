@@ -12,18 +12,12 @@ use crate::transport::hello;
 /// Pause between two rounds, so that a stranger who keeps knocking costs one round a second.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// Asks whenever a stranger was refused, until the store is closed.
+/// Asks whenever a stranger was refused; whoever runs it ends it when the store is closed.
 pub(crate) async fn look_for_newer_membership(shared: Arc<Shared>) {
     loop {
-        tokio::select! {
-            () = shared.closed.cancelled() => return,
-            () = shared.strangers.notified() => {}
-        }
+        shared.strangers.notified().await;
         ask_all(&shared).await;
-        tokio::select! {
-            () = shared.closed.cancelled() => return,
-            () = tokio::time::sleep(ROUND_PAUSE) => {}
-        }
+        tokio::time::sleep(ROUND_PAUSE).await;
     }
 }
 

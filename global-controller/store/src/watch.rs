@@ -1,12 +1,11 @@
 //! Watching keys: whole revisions in order, or word that the past is gone.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use futures::stream::{self, BoxStream, Stream};
+use futures::stream::{self, BoxStream};
 use store_node::Change;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use crate::history::{History, Next};
 
@@ -28,46 +27,25 @@ pub enum WatchEvent {
 
 /// A stream of [`WatchEvent`]s; ends when the store is closed. It holds no queue: a slow watcher costs nothing, and
 /// gets [`WatchEvent::Resync`] once it falls behind the history.
-pub struct Watch {
-    events: BoxStream<'static, WatchEvent>,
-}
-
-impl Stream for Watch {
-    type Item = WatchEvent;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<WatchEvent>> {
-        self.events.as_mut().poll_next(context)
-    }
-}
+pub type Watch = BoxStream<'static, WatchEvent>;
 
 struct Cursor {
     history: Arc<History>,
     latest: watch::Receiver<u64>,
-    closed: tokio_util::sync::CancellationToken,
+    closed: CancellationToken,
     prefix: String,
     position: u64,
     reported: Option<u64>,
 }
 
-impl Watch {
-    pub(crate) fn new(
-        history: Arc<History>,
-        closed: tokio_util::sync::CancellationToken,
-        prefix: &str,
-        from: u64,
-    ) -> Self {
-        let latest = history.subscribe();
-        let cursor = Cursor { history, latest, closed, prefix: prefix.to_owned(), position: from, reported: None };
-        let events = stream::unfold(cursor, |mut cursor| async move {
-            let event = cursor.next().await?;
-            Some((event, cursor))
-        });
-        Self::from_events(events)
-    }
-
-    pub(crate) fn from_events(events: impl Stream<Item = WatchEvent> + Send + 'static) -> Self {
-        Self { events: Box::pin(events) }
-    }
+/// A watch of the changes under `prefix` with revisions above `from`, in a replica's history.
+pub(crate) fn of_history(history: Arc<History>, closed: CancellationToken, prefix: &str, from: u64) -> Watch {
+    let latest = history.subscribe();
+    let cursor = Cursor { history, latest, closed, prefix: prefix.to_owned(), position: from, reported: None };
+    Box::pin(stream::unfold(cursor, |mut cursor| async move {
+        let event = cursor.next().await?;
+        Some((event, cursor))
+    }))
 }
 
 impl Cursor {

@@ -1,17 +1,16 @@
 //! The one thread that writes the log: everything that queues up during a flush goes into the next one.
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use store_node::{Batch, DurableLog, Position};
+use store_node::{Batch, Position};
 
 use crate::disk::wal::{self, Wal};
 use crate::disk::{files, snapshot};
+use crate::handle::Shared;
 use crate::inbox::Command;
-use crate::received::ReceivedSnapshots;
 
 /// Batches taken at once; each holds at most what one step of the node produces.
 const BATCHES_AT_ONCE: usize = 256;
@@ -30,12 +29,9 @@ enum Error {
 }
 
 pub(crate) struct LogWriter {
+    pub(crate) shared: Arc<Shared>,
     pub(crate) log: Wal,
-    pub(crate) snapshots: PathBuf,
-    pub(crate) received: Arc<ReceivedSnapshots>,
     pub(crate) batches: Receiver<Batch>,
-    pub(crate) inbox: SyncSender<Command>,
-    pub(crate) abandoned: Arc<AtomicBool>,
 }
 
 impl LogWriter {
@@ -45,7 +41,7 @@ impl LogWriter {
         loop {
             let first = match self.batches.recv_timeout(IDLE) {
                 Ok(first) => first,
-                Err(_) if self.abandoned.load(Ordering::Relaxed) => return,
+                Err(_) if self.shared.abandoned.load(Ordering::Relaxed) => return,
                 Err(ended) => match self.log.witness() {
                     Ok(()) if ended == RecvTimeoutError::Timeout => continue,
                     Ok(()) => return,
@@ -54,7 +50,7 @@ impl LogWriter {
             };
             let mut batches = vec![first];
             batches.extend(self.batches.try_iter().take(BATCHES_AT_ONCE - 1));
-            if self.abandoned.load(Ordering::Relaxed) {
+            if self.shared.abandoned.load(Ordering::Relaxed) {
                 return;
             }
             if let Err(error) = self.write(&batches) {
@@ -77,7 +73,7 @@ impl LogWriter {
         if let Some(last) = batches.last() {
             // The node drains its inbox without ever waiting for this thread, so this can't lock up; an error means
             // that the node is gone.
-            let _ = self.inbox.send(Command::Persisted(last.number));
+            let _ = self.shared.inbox.send(Command::Persisted(last.number));
         }
         Ok(())
     }
@@ -86,8 +82,8 @@ impl LogWriter {
     /// recognizes, and never a log without its beginning.
     fn publish(&self, position: Position) -> Result<(), Error> {
         let index = position.index;
-        let file = self.received.take(index).ok_or(Error::NoFile { index })?;
-        files::publish(&file, &snapshot::path_of(&self.snapshots, position))?;
+        let file = self.shared.received.take(index).ok_or(Error::NoFile { index })?;
+        files::publish(&file, &snapshot::path_of(&self.shared.layout.snapshots(), position))?;
         Ok(())
     }
 }

@@ -19,9 +19,7 @@ async fn a_store_that_is_closed_while_it_forms_touches_its_folder_no_more() {
     for round in 0..60 {
         let folder = folder.path().join(round.to_string());
         let mut cluster = Cluster::in_folder(&folder, Tuning::default());
-        for place in 0..3 {
-            cluster.start(place).await;
-        }
+        cluster.start_all().await;
         // From before the replicas have found each other until after they have started.
         tokio::time::sleep(Duration::from_millis(round / 2)).await;
         cluster.close_all().await;

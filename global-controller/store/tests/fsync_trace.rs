@@ -7,7 +7,6 @@ mod common;
 use std::path::Path;
 
 use common::fleet::{Fleet, Plan, Replica};
-use common::protocol::Answer;
 use common::trace::{Call, durable_at, parse, require_strace, said_at};
 
 const SEQUENTIAL: usize = 30;
@@ -25,10 +24,8 @@ struct AcknowledgedWrite {
 }
 
 async fn write(place: usize, replica: &Replica, key: String) -> AcknowledgedWrite {
-    match replica.txn(None, vec![], vec![(key.clone(), "v".to_owned())]).await {
-        Answer::Committed { revision } => AcknowledgedWrite { place, key, revision },
-        other => panic!("not committed: {other:?}"),
-    }
+    let revision = replica.put(&key, "v").await;
+    AcknowledgedWrite { place, key, revision }
 }
 
 #[tokio::test(flavor = "multi_thread")]

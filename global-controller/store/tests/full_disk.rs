@@ -94,11 +94,7 @@ async fn a_full_disk_refuses_writes_with_the_reason_and_the_store_goes_on_when_s
     assert!(store.get("key-0").await.unwrap().is_some(), "reads go on");
 
     obstacle.remove();
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    while let Err(refused) = put_one(&store, acknowledged).await {
-        assert!(tokio::time::Instant::now() < give_up, "still refused: {refused:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    eventually(async || put_one(&store, acknowledged).await).await;
     acknowledged += 1;
 
     store.abort().await;

@@ -7,9 +7,8 @@ mod common;
 use std::time::Duration;
 
 use common::cluster::Cluster;
-use common::secure::Role;
 use common::*;
-use federated_store::backup::{self, Backup};
+use federated_store::backup::Backup;
 use federated_store::{Book, Lifetime, Op, Store, Tuning, restore};
 
 const RUNS: Book<'static> = Book { lifetime: Lifetime::Lasting, name: "runs" };
@@ -30,30 +29,22 @@ async fn fill(store: &Store) {
 
 /// Waits until a replica answers with all records.
 async fn until_whole(store: &Store, what: &str) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        let page = store.journal(RUNS, None, 1000).await.unwrap();
-        let times: Vec<u64> = page.records.iter().map(|record| record.at_millis - BEGAN).collect();
-        if page.missing_files == 0 {
-            assert_eq!(times, (0..RECORDS).rev().collect::<Vec<_>>(), "{what}");
-            return;
-        }
-        assert!(tokio::time::Instant::now() < give_up, "{what}: {} files are missing", page.missing_files);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let page = eventually(async || match store.journal(RUNS, None, 1000).await.unwrap() {
+        page if page.missing_files == 0 => Ok(page),
+        page => Err(format!("{what}: {} files are missing", page.missing_files)),
+    })
+    .await;
+    let times: Vec<u64> = page.records.iter().map(|record| record.at_millis - BEGAN).collect();
+    assert_eq!(times, (0..RECORDS).rev().collect::<Vec<_>>(), "{what}");
 }
 
 /// Waits until less than one file's records are in the table.
 async fn until_out_of_the_table(store: &Store) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    loop {
+    eventually(async || {
         let left = store.range("journal/", None, 1000).await.unwrap().items.len();
-        if left < 100 {
-            return;
-        }
-        assert!(tokio::time::Instant::now() < give_up, "{left} records are still in the table");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        if left < 100 { Ok(()) } else { Err(format!("{left} records are still in the table")) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,27 +77,16 @@ async fn records_leave_the_table_and_every_replica_has_them_whatever_it_loses() 
     until_whole(&cluster.store(away), "the replica whose files were damaged").await;
 
     let (target, leader) = (tempfile::tempdir().unwrap(), cluster.leader().await);
-    let client = cluster.authority.client(Role::Replica, "controller-2");
     let file = target.path().join("backup");
-    let urls = vec![cluster.replicas[leader].url.clone()];
-    assert_eq!(backup::fetch(&client, "test", &urls, &file).await.unwrap().missing_journal_files, 0);
+    assert_eq!(cluster.tool(leader).backup(&file).await.missing_journal_files, 0);
     let backup = Backup::read(&file).unwrap();
     for place in 0..3 {
         cluster.abort(place).await;
         std::fs::remove_dir_all(cluster.folder(place)).unwrap();
-        let request = restore::Request {
-            cluster: "test".to_owned(),
-            renamed_from: None,
-            id: cluster.replicas[place].id.clone(),
-            number: cluster.replicas[place].number,
-            data_dir: cluster.folder(place),
-            epoch: restore::next_epoch(1_700_000_000, 0),
-        };
+        let request = cluster.restore_request(place, restore::next_epoch(1_700_000_000, 0));
         restore::prepare(&backup, &request).unwrap();
     }
-    for place in 0..3 {
-        cluster.start(place).await;
-    }
+    cluster.start_all().await;
     for place in 0..3 {
         until_whole(&cluster.store(place), &format!("replica {place} of the restored store")).await;
     }
@@ -120,16 +100,9 @@ async fn a_replica_that_lost_its_folder_can_be_removed_although_it_held_files() 
     fill(&cluster.store(leader)).await;
     until_out_of_the_table(&cluster.store(leader)).await;
     let (wiped, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.abort(wiped).await;
-    std::fs::remove_dir_all(cluster.folder(wiped)).unwrap();
-    cluster.start(wiped).await;
-    let (store, id) = (cluster.store(leader), cluster.replicas[wiped].id.clone());
-    let give_up = tokio::time::Instant::now() + PATIENCE;
+    cluster.lose_folder(wiped).await;
     // The other two may still fetch what only one of them had.
-    while let Err(error) = store.embedded().unwrap().remove(&id).await {
-        assert!(tokio::time::Instant::now() < give_up, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually(async || cluster.tool(leader).remove(&cluster.replicas[wiped].id).await).await;
     until_whole(&cluster.store(other), "the other replica that stays").await;
     cluster.close_all().await;
 }

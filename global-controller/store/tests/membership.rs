@@ -6,47 +6,34 @@ mod common;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use common::cluster::Cluster;
 use common::secure::Role as Certified;
+use common::tool::Tool;
 use common::*;
-use federated_store::{Leadership, Member, Role, SnapshotPolicy, Store, Tuning, WriteError, admin};
+use federated_store::{Leadership, Member, Role, SnapshotPolicy, Store, Tuning, Wish, WriteError, admin};
 
-/// Repeats a change as an administrator would, until it is made.
-async fn made<F: Future<Output = Result<Vec<Member>, WriteError>>>(change: impl Fn() -> F) -> Vec<Member> {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        match change().await {
-            Ok(members) => return members,
-            Err(error) if tokio::time::Instant::now() > give_up => panic!("{error}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
-    }
-}
-
+/// Adds a learner. Like the changes below, it is repeated as an administrator would, until it is made.
 async fn add(cluster: &Cluster, by: usize, place: usize) -> Vec<Member> {
-    let (store, new) = (cluster.store(by), cluster.replicas[place].clone());
-    made(|| store.embedded().unwrap().add_learner(new.number, &new.id, &new.url)).await
+    let new = &cluster.replicas[place];
+    eventually(async || cluster.tool(by).add_learner(new.number, &new.id, &new.url).await).await
 }
 
 async fn promote(cluster: &Cluster, by: usize, place: usize) -> Vec<Member> {
-    let (store, id) = (cluster.store(by), cluster.replicas[place].id.clone());
-    made(|| store.embedded().unwrap().promote(&id)).await
+    eventually(async || cluster.tool(by).promote(&cluster.replicas[place].id).await).await
 }
 
 async fn remove(cluster: &Cluster, by: usize, place: usize) -> Vec<Member> {
-    let (store, id) = (cluster.store(by), cluster.replicas[place].id.clone());
-    made(|| store.embedded().unwrap().remove(&id)).await
+    eventually(async || cluster.tool(by).remove(&cluster.replicas[place].id).await).await
 }
 
 fn roles(members: &[Member]) -> Vec<(u64, Role)> {
     members.iter().map(|member| (member.number, member.role)).collect()
 }
 
-fn refusal<T: std::fmt::Debug>(result: Result<T, WriteError>) -> String {
+fn refusal<T: std::fmt::Debug>(result: Result<T, admin::Error>) -> String {
     match result {
-        Err(WriteError::NotApplied { reason }) => reason,
+        Err(admin::Error::Store(WriteError::NotApplied { reason })) => reason,
         other => panic!("not refused: {other:?}"),
     }
 }
@@ -67,14 +54,11 @@ async fn write_on(store: Store, writer: usize, stop: Arc<AtomicBool>) -> Vec<Str
 
 /// Waits until a replica sees a key, whoever tells it.
 async fn sees(store: &Store, key: &str) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        match store.get(key).await {
-            Ok(Some(_)) => return,
-            other if tokio::time::Instant::now() > give_up => panic!("{key}: {other:?}"),
-            _ => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+    eventually(async || match store.get(key).await {
+        Ok(Some(_)) => Ok(()),
+        other => Err(format!("{key}: {other:?}")),
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,9 +96,8 @@ async fn a_fourth_replica_is_added_and_promoted_and_the_leader_removed_while_cli
         assert!(cluster.store(fourth).get(key).await.unwrap().is_some(), "acknowledged {key} is gone");
     }
     // The one that was removed knows it, and the others go on without it.
-    let mut view = cluster.store(first).leadership();
-    let out = tokio::time::timeout(PATIENCE, view.wait_for(|view| *view == Leadership::default())).await;
-    out.expect("the removed replica still sees a leader").unwrap();
+    until_view(&cluster.store(first), |view| *view == Leadership::default(), "the removed replica still sees a leader")
+        .await;
     cluster.abort(first).await;
     write(&cluster.store(other), "without", "v").await;
     cluster.close_all().await;
@@ -126,18 +109,16 @@ async fn a_wiped_replica_stays_out_until_it_is_removed_and_added_under_a_new_id(
     let leader = cluster.leader().await;
     let (wiped, other) = ((leader + 1) % 3, (leader + 2) % 3);
     write(&cluster.store(leader), "a", "1").await;
-    cluster.abort(wiped).await;
-    std::fs::remove_dir_all(cluster.folder(wiped)).unwrap();
-    cluster.start(wiped).await;
+    cluster.lose_folder(wiped).await;
     write(&cluster.store(leader), "b", "1").await;
     assert!(cluster.store(wiped).leadership().borrow().leader.is_none(), "it was let in under its old id");
     let members = remove(&cluster, other, wiped).await;
     assert_eq!(members.len(), 2);
     cluster.abort(wiped).await;
-    let again = refusal(cluster.store(leader).embedded().unwrap().remove(&cluster.replicas[wiped].id).await);
+    let again = refusal(cluster.tool(leader).remove(&cluster.replicas[wiped].id).await);
     assert!(again.contains("was removed"), "{again}");
     let old = &cluster.replicas[wiped];
-    let renumbered = refusal(cluster.store(leader).embedded().unwrap().add_learner(9, &old.id, &old.url).await);
+    let renumbered = refusal(cluster.tool(leader).add_learner(9, &old.id, &old.url).await);
     assert!(renumbered.contains("its name is never used again"), "{renumbered}");
 
     let fresh = cluster.start_joining().await;
@@ -159,23 +140,23 @@ async fn a_wiped_replica_stays_out_until_it_is_removed_and_added_under_a_new_id(
 async fn only_an_empty_replica_that_waits_to_join_is_added() {
     let mut cluster = Cluster::new(Tuning::default()).await;
     let leader = cluster.leader().await;
-    let follower = cluster.store((leader + 1) % 3);
-    let reason = refusal(follower.embedded().unwrap().add_learner(9, "controller-9", "https://127.0.0.1:1").await);
+    let follower = cluster.tool((leader + 1) % 3);
+    let reason = refusal(follower.add_learner(9, "controller-9", "https://127.0.0.1:1").await);
     assert!(reason.contains("failed to ask"), "{reason}");
     let member = &cluster.replicas[(leader + 2) % 3];
-    let reason = refusal(follower.embedded().unwrap().add_learner(9, &member.id, &member.url).await);
+    let reason = refusal(follower.add_learner(9, &member.id, &member.url).await);
     assert!(reason.contains("isn't empty"), "{reason}");
-    let reason = refusal(follower.embedded().unwrap().add_learner(9, "controller-9", &member.url).await);
+    let reason = refusal(follower.add_learner(9, "controller-9", &member.url).await);
     assert!(reason.contains("it is 'controller-"), "another name at that url: {reason}");
-    let reason = refusal(follower.embedded().unwrap().promote("controller-9").await);
+    let reason = refusal(follower.promote("controller-9").await);
     assert!(reason.contains("is no replica of this store"), "{reason}");
     let joining = cluster.start_joining().await;
     let new = cluster.replicas[joining].clone();
-    let reason = refusal(follower.embedded().unwrap().add_learner(9, &new.id, &new.url).await);
+    let reason = refusal(follower.add_learner(9, &new.id, &new.url).await);
     assert!(reason.contains("configured with the number 4"), "{reason}");
-    assert_eq!(follower.embedded().unwrap().members().await.unwrap().len(), 3);
+    assert_eq!(follower.members().await.unwrap().len(), 3);
     add(&cluster, leader, joining).await;
-    let members = follower.embedded().unwrap().members().await.unwrap();
+    let members = follower.members().await.unwrap();
     let leads: Vec<_> = members.iter().filter(|member| member.leader).map(|member| member.number).collect();
     assert_eq!(leads.len(), 1);
     assert!(members.iter().all(|member| member.progress.is_some()), "the leader knows: {members:?}");
@@ -190,22 +171,22 @@ async fn a_tool_with_a_replicas_certificate_changes_the_membership_through_any_r
     let new = cluster.replicas[joining].clone();
     // The first url leads nowhere, the second is a follower's.
     let urls = ["https://127.0.0.1:1".to_owned(), cluster.replicas[(leader + 1) % 3].url.clone()];
-    let client = cluster.authority.client(Certified::Replica, "controller-2");
-    assert_eq!(admin::members(&client, "test", &urls).await.unwrap().len(), 3);
-    let members = admin::add_learner(&client, "test", &urls, new.number, &new.id, &new.url).await.unwrap();
+    let tool = Tool { client: cluster.authority.client(Certified::Replica, "controller-2"), urls: urls.to_vec() };
+    assert_eq!(tool.members().await.unwrap().len(), 3);
+    let members = tool.add_learner(new.number, &new.id, &new.url).await.unwrap();
     assert_eq!(roles(&members)[3], (4, Role::Learner));
     promote(&cluster, leader, joining).await;
-    let error = admin::promote(&client, "test", &urls, &new.id).await.unwrap_err();
+    let error = tool.promote(&new.id).await.unwrap_err();
     assert!(matches!(&error, admin::Error::Store(WriteError::NotApplied { .. })), "{error:?}");
-    let members = admin::remove(&client, "test", &urls, &new.id).await.unwrap();
+    let members = tool.remove(&new.id).await.unwrap();
     assert_eq!(members.len(), 3);
 
-    let elsewhere = admin::members(&client, "elsewhere", &urls).await.unwrap_err();
+    let elsewhere = admin::ask(&tool.client, "elsewhere", &urls, &Wish::List).await.unwrap_err();
     assert!(elsewhere.to_string().contains("this is cluster 'test'"), "{elsewhere}");
     let strangers = [(Certified::Member, "controller-2", "403"), (Certified::Replica, "controller-9", "403")];
     for (role, name, status) in strangers.into_iter().chain([(Certified::Replica, "controller-4", "410")]) {
         let client = cluster.authority.client(role, name);
-        let refused = admin::members(&client, "test", &urls).await.unwrap_err();
+        let refused = admin::ask(&client, "test", &urls, &Wish::List).await.unwrap_err();
         assert!(refused.to_string().contains(status), "{role:?} '{name}': {refused}");
     }
     cluster.close_all().await;

@@ -1,31 +1,22 @@
-//! The handle's contract on one replica, with real files.
+//! One replica with real files, beyond what `conformance` asks of every backend: exact revisions, crashes and damage.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
 use common::*;
-use federated_store::{
-    Change, Fence, IdentityError, OpenError, SnapshotPolicy, Store, Tuning, TxnOutcome, WatchEvent, WriteError,
-};
+use federated_store::{IdentityError, OpenError, SnapshotPolicy, Store, Tuning, TxnOutcome, WatchEvent};
 
-#[tokio::test]
-async fn what_was_written_is_read_and_deleted_keys_are_gone() {
+/// A store that leads, and its folder, which is removed when it is dropped.
+async fn new_store() -> (tempfile::TempDir, Store) {
     let folder = tempfile::tempdir().unwrap();
     let store = open_single(folder.path()).await;
-    assert_eq!(read(&store, "a").await, None);
-    let revision = write(&store, "a", "1").await;
-    let found = store.get("a").await.unwrap().unwrap();
-    assert_eq!((found.value.as_ref(), found.revision), (&b"1"[..], revision));
-    store.txn(None, vec![], vec![delete("a")]).await.unwrap();
-    assert_eq!(read(&store, "a").await, None);
-    store.close().await;
+    (folder, store)
 }
 
 #[tokio::test]
 async fn a_conflict_names_the_current_revisions_and_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
+    let (_folder, store) = new_store().await;
     let revision = write(&store, "a", "1").await;
     let outcome = store.txn(None, vec![absent("a"), absent("b")], vec![put("b", "2")]).await.unwrap();
     let current = vec![("a".to_owned(), Some(revision)), ("b".to_owned(), None)];
@@ -37,62 +28,14 @@ async fn a_conflict_names_the_current_revisions_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn only_the_fence_of_the_current_term_is_let_through() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
-    let fence = leading(&store).await.fence.unwrap();
-    let stale = Some(Fence(fence.0 - 1));
-    assert_eq!(store.txn(stale, vec![], vec![put("a", "1")]).await.unwrap(), TxnOutcome::Fenced);
-    let outcome = store.txn(Some(fence), vec![], vec![put("a", "1")]).await.unwrap();
-    assert!(matches!(outcome, TxnOutcome::Committed { .. }));
-    store.abort().await;
-    let store = open_single(folder.path()).await;
-    assert!(leading(&store).await.fence.unwrap() > fence, "a restart must lead under a new fence");
-    assert_eq!(store.txn(Some(fence), vec![], vec![put("a", "2")]).await.unwrap(), TxnOutcome::Fenced);
-    assert_eq!(read(&store, "a").await.as_deref(), Some("1"));
-    store.close().await;
-}
-
-#[tokio::test]
-async fn a_transaction_outside_the_limits_is_invalid() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
-    let many = (0..101).map(|n| put(&format!("k{n}"), "v")).collect();
-    let twice = vec![put("a", "1"), delete("a")];
-    let large = vec![put("a", &"x".repeat(1024 * 1024))];
-    for then in [many, twice, large] {
-        let refused = store.txn(None, vec![], then).await;
-        assert!(matches!(refused, Err(WriteError::Invalid { .. })), "{refused:?}");
-    }
-    store.close().await;
-}
-
-#[tokio::test]
-async fn pages_are_bounded_and_say_whether_more_follows() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
-    let then = (0..5).map(|n| put(&format!("p/{n}"), "v")).collect();
-    store.txn(None, vec![], then).await.unwrap();
-    let page = store.range("p/", None, 3).await.unwrap();
-    assert_eq!((page.items.len(), page.more), (3, true));
-    let page = store.range("p/", Some("p/2"), 3).await.unwrap();
-    let keys: Vec<_> = page.items.iter().map(|item| item.key.as_str()).collect();
-    assert_eq!((keys, page.more), (vec!["p/3", "p/4"], false));
-    store.close().await;
-}
-
-#[tokio::test]
 async fn a_watch_yields_whole_revisions_in_order_from_where_it_was_asked() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
+    let (_folder, store) = new_store().await;
     let first = write(&store, "w/a", "1").await;
     write(&store, "other", "1").await;
     let mut watch = store.watch("w/", first);
     let then = vec![put("w/a", "2"), put("w/b", "1"), put("other", "2")];
     store.txn(None, vec![], then).await.unwrap();
     store.txn(None, vec![], vec![delete("w/a")]).await.unwrap();
-    let change =
-        |key: &str, value: Option<&str>| Change { key: key.into(), value: value.map(|value| value.to_owned().into()) };
     let changes = vec![change("w/a", Some("2")), change("w/b", Some("1"))];
     assert_eq!(next_event(&mut watch).await, WatchEvent::Changes { revision: first + 2, changes });
     let changes = vec![change("w/a", None)];
@@ -113,17 +56,6 @@ async fn a_watch_from_before_the_kept_history_says_resync_and_goes_on() {
     let next = write(&store, "a", "next").await;
     assert!(matches!(next_event(&mut watch).await, WatchEvent::Changes { revision, .. } if revision == next));
     store.close().await;
-}
-
-#[tokio::test]
-async fn a_watch_ends_when_the_store_is_closed() {
-    use futures::StreamExt;
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
-    let watch = store.watch("", 0);
-    store.close().await;
-    let events = tokio::time::timeout(PATIENCE, watch.collect::<Vec<_>>()).await;
-    assert!(events.is_ok(), "the watch didn't end");
 }
 
 #[tokio::test]
@@ -167,8 +99,7 @@ async fn a_folder_of_another_cluster_or_replica_is_refused_by_name() {
 
 #[tokio::test]
 async fn a_replica_whose_log_is_gone_does_not_start() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
+    let (folder, store) = new_store().await;
     write(&store, "a", "1").await;
     store.close().await;
     std::fs::remove_dir_all(folder.path().join("log")).unwrap();
@@ -178,8 +109,7 @@ async fn a_replica_whose_log_is_gone_does_not_start() {
 
 #[tokio::test]
 async fn a_flipped_byte_before_the_last_batch_of_the_log_is_refused_and_a_torn_tail_is_not() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
+    let (folder, store) = new_store().await;
     for n in 0..30 {
         write(&store, "a", &format!("value-{n:04}")).await;
     }
@@ -209,40 +139,4 @@ fn log_file(folder: &std::path::Path) -> (std::path::PathBuf, Vec<u8>) {
     let log = files.filter(|path| path.extension().is_some_and(|extension| extension == "wal"));
     let read = log.map(|path| (path.clone(), std::fs::read(path).unwrap()));
     read.filter(|(_, bytes)| bytes.windows(6).any(|window| window == b"value-")).max().unwrap()
-}
-
-#[tokio::test]
-async fn after_closing_nothing_is_accepted() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
-    let other = store.clone();
-    store.close().await;
-    let refused = other.txn(None, vec![], vec![put("a", "1")]).await;
-    assert!(matches!(refused, Err(WriteError::NotApplied { .. })), "{refused:?}");
-    assert!(other.get("a").await.is_err());
-}
-
-#[tokio::test]
-async fn concurrent_increments_by_compare_and_set_lose_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = open_single(folder.path()).await;
-    write(&store, "n", "0").await;
-    let tasks: Vec<_> = (0..8).map(|_| tokio::spawn(increment(store.clone(), 25))).collect();
-    for task in tasks {
-        task.await.unwrap();
-    }
-    assert_eq!(read(&store, "n").await.as_deref(), Some("200"));
-    store.close().await;
-}
-
-async fn increment(store: Store, times: usize) {
-    let mut done = 0;
-    while done < times {
-        let found = store.get("n").await.unwrap().unwrap();
-        let value: u64 = String::from_utf8(found.value.to_vec()).unwrap().parse().unwrap();
-        let then = vec![put("n", &(value + 1).to_string())];
-        if let TxnOutcome::Committed { .. } = store.txn(None, vec![at("n", found.revision)], then).await.unwrap() {
-            done += 1;
-        }
-    }
 }

@@ -43,11 +43,7 @@ fn note(cluster: &Cluster, place: usize) -> Option<String> {
 }
 
 async fn await_repair(cluster: &Cluster, place: usize) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    while note(cluster, place).is_some() {
-        assert!(tokio::time::Instant::now() < give_up, "not repaired in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually(async || note(cluster, place).map_or(Ok(()), |note| Err(format!("not repaired: {note}")))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,9 +74,7 @@ async fn a_replica_with_a_flipped_byte_in_its_log_repairs_itself_from_the_others
 #[tokio::test(flavor = "multi_thread")]
 async fn two_damaged_replicas_of_three_elect_nobody_and_say_what_they_found() {
     let mut cluster = written(40).await;
-    for place in 0..3 {
-        cluster.abort(place).await;
-    }
+    cluster.abort_all().await;
     let damaged = [0, 1];
     for place in damaged {
         flip(&cluster.folder(place), "value-0017");

@@ -19,7 +19,7 @@ async fn step(cluster: &Cluster, count: usize) {
 }
 
 async fn members(cluster: &Cluster) -> Vec<Member> {
-    cluster.store(cluster.leader().await).embedded().unwrap().members().await.unwrap_or_default()
+    cluster.tool(cluster.leader().await).members().await.unwrap_or_default()
 }
 
 /// Takes steps until the store consists of voters with these numbers.
@@ -45,20 +45,10 @@ async fn close_once_removed(cluster: &mut Cluster, place: usize) {
     assert!(!cluster.folder(place).exists());
 }
 
-async fn lose_folder(cluster: &mut Cluster, place: usize) {
-    cluster.abort(place).await;
-    std::fs::remove_dir_all(cluster.folder(place)).unwrap();
-    cluster.start(place).await;
-}
-
 /// The replica takes part: it writes, and reads what was written at the beginning.
 async fn has_everything(cluster: &Cluster, place: usize) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
     // A write that meets a change of leader may be lost.
-    while let Err(error) = cluster.store(place).txn(None, vec![], vec![put("later", "1")]).await {
-        assert!(tokio::time::Instant::now() < give_up, "replica {place}: {error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually(async || cluster.store(place).txn(None, vec![], vec![put("later", "1")]).await).await;
     assert_eq!(read(&cluster.store(place), "first").await.as_deref(), Some("1"));
 }
 
@@ -103,7 +93,7 @@ async fn a_store_grows_to_five_shrinks_to_one_and_grows_again_under_the_same_nam
 async fn each_replica_in_turn_loses_its_folder_and_comes_back_under_a_new_number() {
     let mut cluster = started(3).await;
     for (place, numbers) in [[2, 3, 4], [3, 4, 5], [4, 5, 6]].iter().enumerate() {
-        lose_folder(&mut cluster, place).await;
+        cluster.lose_folder(place).await;
         resize(&cluster, numbers).await;
         cluster.abort(place).await;
         cluster.start(place).await;
@@ -117,7 +107,7 @@ async fn a_silent_replica_stays_a_member_and_later_follows_those_that_were_repla
     let mut cluster = started(5).await;
     cluster.abort(4).await;
     for (place, numbers) in [[2, 3, 4, 5, 6], [3, 4, 5, 6, 7]].iter().enumerate() {
-        lose_folder(&mut cluster, place).await;
+        cluster.lose_folder(place).await;
         resize(&cluster, numbers).await;
     }
     for place in [0, 1] {
@@ -135,7 +125,7 @@ async fn a_silent_replica_stays_a_member_and_later_follows_those_that_were_repla
 async fn a_majority_that_lost_its_folders_neither_gets_in_nor_forms_a_second_store() {
     let mut cluster = started(3).await;
     for place in [0, 1] {
-        lose_folder(&mut cluster, place).await;
+        cluster.lose_folder(place).await;
     }
     for _ in 0..50 {
         step(&cluster, 3).await;
@@ -158,7 +148,7 @@ async fn folders_that_are_left_over_from_an_earlier_store_elect_no_second_leader
         assert_eq!([1, 2].map(|place| cluster.store(place).leadership().borrow().leader.clone()), [None, None]);
     }
     for place in [1, 2] {
-        lose_folder(&mut cluster, place).await;
+        cluster.lose_folder(place).await;
     }
     resize(&cluster, &[1, 2, 3]).await;
     cluster.close_all().await;

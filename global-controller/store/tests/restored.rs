@@ -5,7 +5,6 @@
 mod common;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use common::cluster::Cluster;
 use common::secure::Role;
@@ -25,16 +24,8 @@ fn urls(cluster: &Cluster) -> Vec<String> {
 }
 
 fn request(cluster: &Cluster, place: usize) -> restore::Request {
-    let replica = &cluster.replicas[place];
-    restore::Request {
-        cluster: "test".to_owned(),
-        renamed_from: None,
-        id: replica.id.clone(),
-        number: replica.number,
-        data_dir: cluster.folder(place),
-        // Clocks differ: the highest has to win on all.
-        epoch: restore::next_epoch(RESTORED + place as u64, 0),
-    }
+    // Clocks differ: the highest has to win on all.
+    cluster.restore_request(place, restore::next_epoch(RESTORED + place as u64, 0))
 }
 
 async fn lose_everything(cluster: &mut Cluster) {
@@ -84,12 +75,8 @@ async fn a_store_whose_folders_are_all_lost_comes_back_as_of_the_backup_with_a_h
     for n in 0..60 {
         write(&cluster.store(leader), &format!("k{n:03}"), "again").await;
     }
-    for place in 0..3 {
-        cluster.abort(place).await;
-    }
-    for place in 0..3 {
-        cluster.start(place).await;
-    }
+    cluster.abort_all().await;
+    cluster.start_all().await;
     let leader = cluster.leader().await;
     assert_eq!(read(&cluster.store(leader), "next").await.as_deref(), Some("v"));
     assert_eq!(
@@ -106,17 +93,15 @@ async fn restored_and_empty_replicas_form_no_store_together() {
     cluster.leader().await;
     write(&cluster.store(0), "a", "1").await;
     let file = target.path().join("backup");
-    cluster.store(0).embedded().unwrap().backup(file.clone(), TAKEN).await.unwrap();
+    cluster.tool(0).backup(&file).await;
     let later = target.path().join("later");
     write(&cluster.store(0), "a", "2").await;
-    cluster.store(0).embedded().unwrap().backup(later.clone(), TAKEN).await.unwrap();
+    cluster.tool(0).backup(&later).await;
     lose_everything(&mut cluster).await;
     let (backup, later) = (Backup::read(&file).unwrap(), Backup::read(&later).unwrap());
 
     restore::prepare(&backup, &request(&cluster, 0)).unwrap();
-    for place in 0..3 {
-        cluster.start(place).await;
-    }
+    cluster.start_all().await;
     stays_unformed(&cluster).await;
     lose_everything(&mut cluster).await;
     for (place, from) in [&backup, &backup, &later].into_iter().enumerate() {
@@ -149,7 +134,7 @@ async fn a_backup_that_is_damaged_or_of_another_store_is_refused_and_a_folder_in
     cluster.leader().await;
     write(&cluster.store(1), "a", "1").await;
     let file = target.path().join("backup");
-    cluster.store(1).embedded().unwrap().backup(file.clone(), TAKEN).await.unwrap();
+    cluster.tool(1).backup(&file).await;
     let backup = Backup::read(&file).unwrap();
     let mut other = request(&cluster, 0);
     other.data_dir = target.path().join("new");
@@ -194,8 +179,8 @@ async fn a_replica_whose_backup_is_gone_or_changed_before_its_store_is_formed_do
     let store = open_single(&folder.path().join("old")).await;
     write(&store, "a", "1").await;
     let file = folder.path().join("backup");
-    store.embedded().unwrap().backup(file.clone(), TAKEN).await.unwrap();
     store.close().await;
+    backup::from_folder(&folder.path().join("old"), Entries::All, &file, folder.path(), TAKEN).unwrap();
     let data_dir = folder.path().join("new");
     let request = restore::Request {
         cluster: "test".to_owned(),
@@ -297,9 +282,7 @@ async fn any_replica_that_can_be_reached_gives_the_backup_and_without_a_majority
     let summary = backup::fetch(&client, "test", &urls(&cluster), &target.path().join("one")).await.unwrap();
     assert_eq!((summary.keys, summary.replica.as_str()), (2, "controller-2"));
     cluster.abort(1).await;
-    let mut leadership = cluster.store(2).leadership();
-    let gone = tokio::time::timeout(Duration::from_secs(30), leadership.wait_for(|view| view.fence.is_none())).await;
-    gone.expect("still leads").unwrap();
+    until_view(&cluster.store(2), |view| view.fence.is_none(), "still leads").await;
     let refused = backup::fetch(&client, "test", &urls(&cluster), &target.path().join("two")).await.unwrap_err();
     assert!(refused.to_string().contains("no leader confirmed the read"), "{refused}");
     cluster.close_all().await;

@@ -86,17 +86,13 @@ async fn all_replicas_aborted_at_once_come_back_with_every_acknowledged_write() 
     cluster.leader().await;
     let writers: Vec<_> = (0..6).map(|n| tokio::spawn(write_until_refused(cluster.store(n % 3), n))).collect();
     tokio::time::sleep(Duration::from_millis(500)).await;
-    for place in 0..3 {
-        cluster.abort(place).await;
-    }
+    cluster.abort_all().await;
     let mut acknowledged = Vec::new();
     for writer in writers {
         acknowledged.extend(writer.await.unwrap());
     }
     assert!(acknowledged.len() > 20, "only {} writes in half a second", acknowledged.len());
-    for place in 0..3 {
-        cluster.start(place).await;
-    }
+    cluster.start_all().await;
     let leader = cluster.leader().await;
     let store = cluster.store(leader);
     for key in acknowledged {
@@ -124,9 +120,7 @@ async fn without_a_majority_writes_are_refused_and_the_leader_steps_down() {
     let store = cluster.store(leader);
     cluster.abort((leader + 1) % 3).await;
     cluster.abort((leader + 2) % 3).await;
-    let mut leadership = store.leadership();
-    let left = tokio::time::timeout(PATIENCE, leadership.wait_for(|view| view.fence.is_none())).await;
-    left.expect("still leads").unwrap();
+    until_view(&store, |view| view.fence.is_none(), "still leads").await;
     let refused = store.txn(None, vec![], vec![put("a", "1")]).await;
     assert!(matches!(refused, Err(WriteError::NotApplied { .. })), "{refused:?}");
     assert!(store.get("a").await.is_err());
@@ -180,13 +174,10 @@ async fn a_replica_whose_folder_was_lost_is_not_let_in_under_its_old_id() {
     let leader = cluster.leader().await;
     let wiped = (leader + 1) % 3;
     write(&cluster.store(leader), "a", "1").await;
-    cluster.abort(wiped).await;
-    std::fs::remove_dir_all(cluster.folder(wiped)).unwrap();
-    cluster.start(wiped).await;
+    cluster.lose_folder(wiped).await;
     cluster.abort((leader + 2) % 3).await;
-    let mut leadership = cluster.store(leader).leadership();
-    let left = tokio::time::timeout(PATIENCE, leadership.wait_for(|view| view.fence.is_none())).await;
-    left.expect("a replica without memory made up a majority").unwrap();
+    until_view(&cluster.store(leader), |view| view.fence.is_none(), "a replica without memory made up a majority")
+        .await;
     assert!(cluster.store(wiped).leadership().borrow().leader.is_none());
     cluster.close_all().await;
 }

@@ -1,11 +1,9 @@
 //! The context of a trace on its way to other programs, as the W3C has it: `traceparent`.
 
-use std::task::{Context as TaskContext, Poll};
-
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use opentelemetry::Context;
 use opentelemetry::trace::TraceContextExt as _;
-use tower::{Layer, Service};
+use tower::util::MapRequestLayer;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
@@ -21,33 +19,10 @@ pub fn headers() -> HeaderMap {
     HeaderValue::from_str(&value).map(|value| (TRACEPARENT, value)).into_iter().collect()
 }
 
-/// Adds the context to each request of a client.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Carry;
-
-/// A client that does so.
-#[derive(Clone, Debug)]
-pub struct Carrying<S>(S);
-
-impl<S> Layer<S> for Carry {
-    type Service = Carrying<S>;
-
-    fn layer(&self, inner: S) -> Carrying<S> {
-        Carrying(inner)
-    }
-}
-
-impl<S: Service<Request<B>>, B> Service<Request<B>> for Carrying<S> {
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = S::Future;
-
-    fn poll_ready(&mut self, context: &mut TaskContext<'_>) -> Poll<Result<(), S::Error>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<B>) -> S::Future {
+/// The layer that adds the context to each request of a client.
+pub fn carry<B>() -> MapRequestLayer<fn(Request<B>) -> Request<B>> {
+    MapRequestLayer::new(|mut request| {
         request.headers_mut().extend(headers());
-        self.0.call(request)
-    }
+        request
+    })
 }

@@ -23,7 +23,7 @@ use tonic::transport::Endpoint;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
-pub use carry::{Carry, headers};
+pub use carry::{carry, headers};
 pub use logs::LogFormat;
 
 /// The variable that names a collector, as all programs with OpenTelemetry have it.

@@ -61,7 +61,6 @@ fn pointer(path: &FieldPath, object: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::*;

@@ -51,20 +51,25 @@ impl FieldSet {
         };
         let ours = managed(object).filter(is_ours);
         let ours = ours.map(|entry| if is_readable(entry, object) { fields(entry) } else { Self::default() });
-        let mut set = ours.reduce(|all, set| all.union(&set))?;
-        for name in ["apiVersion", "kind", "status"] {
-            set.remove(&[name]);
-        }
-        for name in IDENTITY {
-            set.remove(&["metadata", name]);
-        }
-        set.remove(&["metadata", "labels", ROLLOUT_LABEL]);
+        let mut set = ours.reduce(|all, set| all.union(&set))?.without_identity();
         for name in ["labels", "annotations"] {
             // API servers don't keep empty ones: that one was applied must not matter when somebody else adds the
             // first.
             set.remove_leaf(&["metadata", name]);
         }
         Some(set)
+    }
+
+    /// The set without the fields that say which object it is, its status and the label [`ROLLOUT_LABEL`].
+    fn without_identity(mut self) -> Self {
+        for name in ["apiVersion", "kind", "status"] {
+            self.remove(&[name]);
+        }
+        for name in IDENTITY {
+            self.remove(&["metadata", name]);
+        }
+        self.remove(&["metadata", "labels", ROLLOUT_LABEL]);
+        self
     }
 
     /// The set of one field, which counts as a whole.
@@ -234,7 +239,7 @@ impl FieldSet {
         let is_one_sided = expected.is_none() || live.is_none();
         if !(is_one_sided && path.0.last().is_some_and(Step::is_into_list)) {
             for (step, set) in &self.below {
-                let [expected, live] = [expected, live].map(|value| value.and_then(|value| at(value, step)));
+                let [expected, live] = [expected, live].map(|value| value.and_then(|value| step.find(value)));
                 set.add_changed(expected, live, &path.then(step), paths);
             }
         }
@@ -296,7 +301,7 @@ impl FieldSet {
             return;
         };
         for (step, set) in &mut self.below {
-            let fresh = fresh.and_then(|fresh| at(fresh, step));
+            let fresh = fresh.and_then(|fresh| step.find(fresh));
             let is_there = match step {
                 Step::Field(field) => field == name,
                 Step::Key(_) | Step::Item(_) => *name == "[]" && fresh.is_some(),
@@ -423,14 +428,6 @@ fn add_elements(fields: &Value, path: &FieldPath, found: &mut Vec<FieldPath>) {
 /// True if the next step leads to a key by which the list element at the end of the path is found.
 fn is_key(path: &FieldPath, step: &Step) -> bool {
     matches!((path.0.last(), step), (Some(Step::Key(keys)), Step::Field(name)) if keys.contains_key(name))
-}
-
-/// The value that is one step further.
-fn at<'a>(value: &'a Value, step: &Step) -> Option<&'a Value> {
-    match step {
-        Step::Field(name) => value.get(name),
-        Step::Key(_) | Step::Item(_) => value.as_array()?.iter().find(|element| step.is_to(element)),
-    }
 }
 
 #[cfg(test)]

@@ -1,24 +1,19 @@
 //! Field sets by what a real API server has answered, somewhat shortened.
 
-#![allow(clippy::unwrap_used)]
-
 use serde_json::json;
 
+use super::super::fixtures::OURS;
 use super::*;
+use crate::reconcile::workload::fixtures::fixture;
 
 const MANAGED: &str = include_str!("../fixtures/managed.yaml");
-const OURS: &str = "rollout.example.com:checkout";
 
 /// A test's replacements in the fixture, and the paths that differ then.
 type Row<'a> = (&'a [(&'a str, &'a str)], Vec<String>);
 
 /// The fixture, with some texts in it replaced.
 fn managed_object(replacements: &[(&str, &str)]) -> Value {
-    let text = replacements.iter().fold(MANAGED.to_owned(), |text, (from, to)| {
-        assert!(text.contains(from), "'{from}' is not in the fixture");
-        text.replace(from, to)
-    });
-    crds::yaml::from_str(&text).unwrap()
+    fixture(MANAGED, replacements)
 }
 
 fn ours() -> FieldSet {

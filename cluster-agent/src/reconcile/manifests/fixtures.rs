@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::readiness::Readiness;
 use super::sight::{Live, Lives};
+use super::state::Entry;
 use crate::assignment::fixtures::assignment;
 
 /// The field manager of the rollout in [`assignment`].
@@ -34,6 +35,17 @@ pub(crate) fn config(name: &str, data: Value) -> Value {
 /// The reference to a `ConfigMap` in namespace shop.
 pub(crate) fn config_ref(name: &str) -> ObjectRef {
     Manifest(config(name, json!({}))).object()
+}
+
+/// The reference to any object.
+pub(crate) fn reference(api_version: &str, kind: &str, namespace: &str, name: &str) -> ObjectRef {
+    let [api_version, kind, namespace, name] = [api_version, kind, namespace, name].map(str::to_owned);
+    ObjectRef { api_version, kind, namespace, name }
+}
+
+/// The record's entry for a `ConfigMap` that the rollout has made, with the uid "u1".
+pub(crate) fn made(name: &str) -> Entry {
+    Entry { object: config_ref(name), uid: Some("u1".to_owned()), created: true, body: None, seen: None }
 }
 
 /// An entry of managed fields: who owns which keys of a `ConfigMap`, since when (seconds).

@@ -112,7 +112,6 @@ fn uses(user: &Value, reference: &str, source: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const SOURCE: &str = "{apiVersion: source.toolkit.fluxcd.io/v1, kind: OCIRepository, metadata: {namespace: apps, name: shop}, \

@@ -62,7 +62,6 @@ fn given_up(live: &Value, manager: &str, rollout: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::super::fields::{Anew, FieldSet};

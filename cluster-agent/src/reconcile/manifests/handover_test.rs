@@ -1,4 +1,3 @@
-#![allow(clippy::unwrap_used)]
 //! Tests with answers of API servers of Kubernetes 1.37, held against what has to go.
 
 use serde_json::json;

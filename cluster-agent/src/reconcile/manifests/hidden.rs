@@ -48,7 +48,6 @@ impl Look<'_> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::Intent;
     use serde_json::{Value, json};
 
@@ -78,7 +77,7 @@ mod tests {
                        ResourceVersion: 0, AdditionalErrorMsg: object not decodable revision=1910: conversion webhook for \
                        plant.example.com/v1, Kind=Valve failed: Post \"https://operator.plant.svc:443/convert?timeout=30s\": \
                        service \"operator\" not found";
-        cluster::Error::Answer { what: "read an object", code: 500, message: message.to_owned(), causes: Vec::new() }
+        cluster::api_error(500, message)
     }
 
     fn look(assignment: &Assignment, state: State, lives: Lives) -> Look<'_> {

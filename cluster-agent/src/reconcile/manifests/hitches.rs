@@ -79,7 +79,6 @@ pub(super) fn is_told(assignment: &Assignment, error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
     use crds::{Fence, Outcome, RolloutAssignmentStatus};
 
     use super::super::super::ladder::{self, stumbles};
@@ -93,8 +92,7 @@ mod tests {
     }
 
     fn failed(code: u16) -> Error {
-        let message = "failed calling webhook".to_owned();
-        let error = cluster::Error::Answer { what: "apply an object", code, message, causes: Vec::new() };
+        let error = cluster::api_error(code, "failed calling webhook");
         let Halt::Failed(error) = Halt::of(&fixtures::config_ref("a"), error.into()) else { panic!("refused") };
         error
     }

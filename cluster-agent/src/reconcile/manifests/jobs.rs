@@ -85,7 +85,6 @@ pub(super) fn completed(assignment: &Assignment, wanted: &WantedObjects, state: 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crds::RolloutAssignmentStatus;
     use serde_json::{Value, json};
 

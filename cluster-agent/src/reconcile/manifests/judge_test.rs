@@ -1,7 +1,5 @@
 //! Tests of what the rollout itself, and what is found beside an object, changes in its judgement.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::Manifest;
 use serde_json::json;
 

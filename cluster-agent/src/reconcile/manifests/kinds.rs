@@ -1,7 +1,7 @@
 //! The kinds that the member's API server has, and where their objects are. Client required.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crds::ObjectRef;
@@ -12,6 +12,7 @@ use kube::{Api, Client};
 
 use super::scale::ReplicasPath;
 use crate::cluster::{Error, call};
+use crate::lock::lock;
 
 /// The time for which nobody asks again for a kind that is there. One that is missing is asked for at each look: its
 /// definition may have come.
@@ -49,7 +50,7 @@ impl Kinds {
     /// Finds the kind of an object; none when there is no such kind.
     pub async fn find(&self, client: &Client, object: &ObjectRef) -> Result<Option<Kind>, Error> {
         let key = (object.api_version.clone(), object.kind.clone());
-        let known = self.lock().get(&key).filter(|(_, since)| since.elapsed() < FRESH).map(|(kind, _)| kind.clone());
+        let known = lock(&self.0).get(&key).filter(|(_, since)| since.elapsed() < FRESH).map(|(kind, _)| kind.clone());
         if known.is_some() {
             return Ok(known);
         }
@@ -73,8 +74,8 @@ impl Kinds {
             }
         };
         match kind.clone() {
-            Some(kind) => self.lock().insert(key, (kind, Instant::now())),
-            None => self.lock().remove(&key),
+            Some(kind) => lock(&self.0).insert(key, (kind, Instant::now())),
+            None => lock(&self.0).remove(&key),
         };
         Ok(kind)
     }
@@ -82,12 +83,7 @@ impl Kinds {
     /// The field with the number of replicas of an object whose kind was looked for before.
     pub fn replicas(&self, object: &ObjectRef) -> ReplicasPath {
         let key = (object.api_version.clone(), object.kind.clone());
-        self.lock().get(&key).map(|(kind, _)| kind.replicas.clone()).unwrap_or_default()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(String, String), (Kind, Instant)>> {
-        // A panic can't leave the map half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).get(&key).map(|(kind, _)| kind.replicas.clone()).unwrap_or_default()
     }
 }
 

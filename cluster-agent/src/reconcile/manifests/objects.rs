@@ -23,10 +23,7 @@ pub struct How {
 
 /// The API for objects of one kind, in the namespace of this one.
 fn api(client: &Client, object: &ObjectRef, kind: &Kind) -> Api<DynamicObject> {
-    match object.namespace.as_str() {
-        "" => Api::all_with(client.clone(), &kind.resource),
-        namespace => Api::namespaced_with(client.clone(), namespace, &kind.resource),
-    }
+    cluster::api(client, &kind.resource, &object.namespace)
 }
 
 fn value(object: &DynamicObject) -> Value {
@@ -106,11 +103,11 @@ const UNFIT_PATCH: &str = "the server rejected our request due to an error in ou
 /// metadata; a field that differs is replaced as a whole.
 fn changes(live: &Value, next: &Value) -> Vec<Value> {
     let mut operations = Vec::new();
-    for (place, path) in [("", ""), ("/metadata", "/metadata")] {
+    for place in ["", "/metadata"] {
         let [live, next] = [live, next].map(|value| value.pointer(place).and_then(Value::as_object));
         let names = live.into_iter().chain(next).flat_map(|fields| fields.keys()).collect::<BTreeSet<_>>();
         for name in names.into_iter().filter(|name| !place.is_empty() || *name != "metadata") {
-            let pointer = format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"));
+            let pointer = format!("{place}/{}", name.replace('~', "~0").replace('/', "~1"));
             match (live.and_then(|fields| fields.get(name)), next.and_then(|fields| fields.get(name))) {
                 (is, to) if is == to => {}
                 (_, Some(to)) => operations.push(json!({"op": "add", "path": pointer, "value": to})),
@@ -187,8 +184,7 @@ pub fn manifest(object: &ObjectRef, fields: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::super::fixtures::{config, config_ref, ours};
+    use super::super::fixtures::{config, config_ref, ours, reference};
     use super::*;
 
     #[test]
@@ -207,15 +203,11 @@ mod tests {
 
     #[test]
     fn semantics_14_a_patch_that_no_longer_fits_means_that_somebody_was_faster() {
-        let answer = |message: &str| Error::Answer {
-            what: "change an object",
-            code: 422,
-            message: message.to_owned(),
-            causes: Vec::new(),
-        };
-        let outdated = overtaken(answer("the server rejected our request due to an error in our request"));
+        let outdated =
+            overtaken(cluster::api_error(422, "the server rejected our request due to an error in our request"));
         assert!(outdated.is_conflict() && outdated.refusal().is_none());
-        let invalid = overtaken(answer("Deployment.apps \"web\" is invalid: spec.selector: field is immutable"));
+        let invalid =
+            overtaken(cluster::api_error(422, "Deployment.apps \"web\" is invalid: spec.selector: field is immutable"));
         assert!(!invalid.is_conflict() && invalid.unfit().is_some());
     }
 
@@ -234,26 +226,20 @@ mod tests {
 
     #[test]
     fn a_name_that_would_lead_elsewhere_is_none() {
-        let object = |api_version: &str, kind: &str, namespace: &str, name: &str| ObjectRef {
-            api_version: api_version.to_owned(),
-            kind: kind.to_owned(),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-        };
         for good in [
-            object("v1", "ConfigMap", "shop", "kube-root-ca.crt"),
-            object("rbac.authorization.k8s.io/v1", "ClusterRole", "", "system:aggregate"),
+            reference("v1", "ConfigMap", "shop", "kube-root-ca.crt"),
+            reference("rbac.authorization.k8s.io/v1", "ClusterRole", "", "system:aggregate"),
         ] {
             assert_eq!(malformed(&good), None);
         }
         for bad in [
-            object("", "ConfigMap", "shop", "a"),
-            object("apps/v1/../x", "Deployment", "shop", "a"),
-            object("v1", "", "shop", "a"),
-            object("v1", "ConfigMap", "../x", "a"),
-            object("v1", "ConfigMap", "shop", ""),
-            object("v1", "ConfigMap", "shop", "a/b"),
-            object("v1", "ConfigMap", "shop", ".."),
+            reference("", "ConfigMap", "shop", "a"),
+            reference("apps/v1/../x", "Deployment", "shop", "a"),
+            reference("v1", "", "shop", "a"),
+            reference("v1", "ConfigMap", "../x", "a"),
+            reference("v1", "ConfigMap", "shop", ""),
+            reference("v1", "ConfigMap", "shop", "a/b"),
+            reference("v1", "ConfigMap", "shop", ".."),
         ] {
             assert!(malformed(&bad).is_some(), "{bad:?}");
         }

@@ -6,11 +6,9 @@ use crds::{AssignedFields, FieldValue, PathStep};
 use serde_json::{Value, json};
 
 use super::fields::FieldSet;
-use super::objects;
 use super::path::{FieldPath, Step};
-use super::scale::ReplicasPath;
 use super::sight::Lives;
-use super::wanted::{WantedObject, hash};
+use super::wanted::WantedObject;
 
 /// The object with these fields, as it is wanted; else, for people, why nobody can say.
 pub(super) fn wanted(fields: &AssignedFields) -> Result<WantedObject, String> {
@@ -18,19 +16,10 @@ pub(super) fn wanted(fields: &AssignedFields) -> Result<WantedObject, String> {
     for field in &fields.set {
         let path = path(field).ok_or_else(|| format!("{}: '{}' is no path", fields.object, field.path))?;
         set = set.union(&FieldSet::whole(&path));
-        values = set.merge(&values, &within(&path.0, &field.value));
+        let no_map = || format!("{}: '{}' names an element of a list, which must be a map", fields.object, field.path);
+        values = set.merge(&values, &within(&path.0, &field.value).ok_or_else(no_map)?);
     }
-    let manifest = objects::manifest(&fields.object, &values);
-    Ok(WantedObject {
-        object: fields.object.clone(),
-        body: hash(&manifest),
-        manifest,
-        replicas: ReplicasPath::default(),
-        fields: Some((set, values)),
-        is_part: true,
-        remade_with: None,
-        must_be_ready: true,
-    })
+    Ok(WantedObject { is_part: true, ..WantedObject::of_fields(&fields.object, set, values) })
 }
 
 fn path(field: &FieldValue) -> Option<FieldPath> {
@@ -41,19 +30,20 @@ fn path(field: &FieldValue) -> Option<FieldPath> {
     Some(FieldPath(field.steps()?.into_iter().map(step).collect()))
 }
 
-/// The object that has this value at the end of the steps, and nothing else but the keys on the way.
-fn within(steps: &[Step], value: &Value) -> Value {
+/// The object that has this value at the end of the steps, and nothing else but the keys on the way; none where an
+/// element of a list would be no map.
+fn within(steps: &[Step], value: &Value) -> Option<Value> {
     match steps {
-        [] => value.clone(),
-        [Step::Field(name), rest @ ..] => json!({name: within(rest, value)}),
+        [] => Some(value.clone()),
+        [Step::Field(name), rest @ ..] => Some(json!({name: within(rest, value)?})),
         [Step::Key(keys), rest @ ..] => {
-            let mut element = within(rest, value);
+            let mut element = within(rest, value).filter(Value::is_object)?;
             for (name, text) in keys {
                 element[name] = serde_json::from_str(text).unwrap_or_default();
             }
-            json!([element])
+            Some(json!([element]))
         }
-        [Step::Item(_), ..] => Value::Null,
+        [Step::Item(_), ..] => None,
     }
 }
 
@@ -69,10 +59,7 @@ pub(super) fn missing(wanted: &[WantedObject], lives: &Lives) -> Option<String> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::super::fixtures::{config_ref, live, managed};
-    use super::super::readiness::Readiness;
-    use super::super::sight::Live;
+    use super::super::fixtures::{config_ref, live, lives, managed};
     use super::*;
 
     fn fields(set: &[(&str, Value)]) -> AssignedFields {
@@ -92,6 +79,12 @@ mod tests {
             "f:source": {"f:path": {}, "f:revision": {}},
         });
         object
+    }
+
+    #[test]
+    fn an_element_of_a_list_that_would_be_no_map_is_refused() {
+        let refused = wanted(&fields(&[("spec.containers[name=app]", json!("v2"))])).unwrap_err();
+        assert!(refused.ends_with("must be a map"), "{refused}");
     }
 
     #[test]
@@ -120,16 +113,10 @@ mod tests {
     #[test]
     fn semantics_14_fields_of_what_is_not_there_are_missing() {
         let target = wanted(&fields(&[("spec.containers[name=web].image", json!("v2"))])).unwrap();
-        let live = |value: Option<Value>| {
-            Lives(vec![(
-                config_ref("a"),
-                value.map(|value| Live { value, readiness: Readiness::Ready, is_partial: false }),
-            )])
-        };
-        let said = |value| missing(std::slice::from_ref(&target), &live(value));
+        let said = |value| missing(std::slice::from_ref(&target), &lives(&[("a", value)]));
         assert_eq!(said(None).as_deref(), Some("ConfigMap shop/a does not exist"));
         assert_eq!(said(Some(there())).as_deref(), Some("ConfigMap shop/a has no .spec.containers[name=\"web\"]"));
         let plain = wanted(&fields(&[("spec.other", json!(1))])).unwrap();
-        assert_eq!(missing(&[plain], &live(Some(there()))), None, "a field may be new");
+        assert_eq!(missing(&[plain], &lives(&[("a", Some(there()))])), None, "a field may be new");
     }
 }

@@ -55,6 +55,14 @@ impl Step {
         }
     }
 
+    /// The value that this step leads to.
+    pub(super) fn find<'a>(&self, value: &'a Value) -> Option<&'a Value> {
+        match self {
+            Self::Field(name) => value.get(name),
+            Self::Key(_) | Self::Item(_) => value.as_array()?.iter().find(|element| self.is_to(element)),
+        }
+    }
+
     /// True if the step leads to an element of a list.
     pub(super) fn is_into_list(&self) -> bool {
         !matches!(self, Self::Field(_))
@@ -73,10 +81,7 @@ impl FieldPath {
 
     /// The value that an object has at this path.
     pub(super) fn find<'a>(&self, object: &'a Value) -> Option<&'a Value> {
-        self.0.iter().try_fold(object, |value, step| match step {
-            Step::Field(name) => value.get(name),
-            Step::Key(_) | Step::Item(_) => value.as_array()?.iter().find(|element| step.is_to(element)),
-        })
+        self.0.iter().try_fold(object, |value, step| step.find(value))
     }
 }
 
@@ -101,7 +106,6 @@ pub(super) fn reads(value: &Value, text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::*;

@@ -1,9 +1,7 @@
 //! Tests of what is said of objects of each kind, in tables.
 
-#![allow(clippy::unwrap_used)]
-
 use super::super::super::health::health;
-use super::super::super::workload::fixtures::{DAEMON_SET, DEPLOYMENT, STATEFUL_SET};
+use super::super::super::workload::fixtures::{DAEMON_SET, DEPLOYMENT, STATEFUL_SET, fixture};
 use super::super::kind_rules::awaits_consumer;
 use super::Readiness::{Failed, Held, InProgress, Ready, Unchecked};
 use super::*;
@@ -32,15 +30,6 @@ fn check(api_version: &str, kind: &str, rows: &[(&str, Readiness)]) {
 
 /// A fixture, what is replaced in it, and what is said of that.
 type Row<'a> = (&'a str, &'a [(&'a str, &'a str)], Readiness);
-
-/// One of the fixtures of workloads, with some texts in it replaced.
-fn fixture(text: &str, replacements: &[(&str, &str)]) -> Value {
-    let text = replacements.iter().fold(text.to_owned(), |text, (from, to)| {
-        assert!(text.contains(from), "'{from}' is not in the fixture");
-        text.replace(from, to)
-    });
-    crds::yaml::from_str(&text).unwrap()
-}
 
 #[test]
 fn an_unknown_kind_goes_by_its_usual_conditions_and_without_them_nobody_can_say() {

@@ -122,20 +122,12 @@ fn listed(mut all: Vec<String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    use super::super::fixtures::reference;
     use super::*;
+    use crate::cluster::api_error;
 
     fn object() -> ObjectRef {
-        ObjectRef {
-            api_version: "apps/v1".to_owned(),
-            kind: "Deployment".to_owned(),
-            namespace: "shop".to_owned(),
-            name: "web".to_owned(),
-        }
-    }
-
-    fn answer(code: u16, message: &str) -> Error {
-        Error::Answer { what: "apply an object", code, message: message.to_owned(), causes: Vec::new() }
+        reference("apps/v1", "Deployment", "shop", "web")
     }
 
     #[test]
@@ -159,13 +151,13 @@ mod tests {
         let rbac =
             r#"deployments.apps "web" is forbidden: User "x" cannot patch resource "deployments" in API group "apps""#;
         assert!(
-            refused(&object(), &answer(403, rbac))
+            refused(&object(), &api_error(403, rbac))
                 .unwrap()
                 .contains("enable Deployment of apps in manifests.namespaced for namespace 'shop'")
         );
         let quota = "exceeded quota: pods";
         assert_eq!(
-            refused(&object(), &answer(403, quota)).as_deref(),
+            refused(&object(), &api_error(403, quota)).as_deref(),
             Some("Deployment shop/web: exceeded quota: pods")
         );
     }
@@ -188,9 +180,9 @@ mod tests {
     #[test]
     fn what_may_be_taken_the_next_time_is_not_refused() {
         let untyped = "failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): .spec.replicas: expected numeric";
-        assert!(refused(&object(), &answer(500, untyped)).is_some());
+        assert!(refused(&object(), &api_error(500, untyped)).is_some());
         for code in [409, 429, 500, 503] {
-            assert_eq!(refused(&object(), &answer(code, "no")), None, "{code}");
+            assert_eq!(refused(&object(), &api_error(code, "no")), None, "{code}");
         }
     }
 }

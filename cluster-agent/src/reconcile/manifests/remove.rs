@@ -129,7 +129,7 @@ fn leaving(object: &ObjectRef, live: &Value, (entry, stays): (Option<&Entry>, bo
 mod tests {
     use serde_json::json;
 
-    use super::super::fixtures::{OURS, config_ref, live, managed, ours};
+    use super::super::fixtures::{OURS, config_ref, live, made, managed, ours};
     use super::*;
 
     #[test]
@@ -139,10 +139,7 @@ mod tests {
             ours("a", "u1", json!({"x": "1"})),
             live("a", "u1", json!({}), vec![managed("other", "Apply", 1, &["x"])]),
         );
-        let entry = |uid: &str, created| {
-            let uid = Some(uid.to_owned());
-            Some(Entry { object: config_ref("a"), uid, created, body: None, seen: None })
-        };
+        let entry = |uid: &str, created| Some(Entry { uid: Some(uid.to_owned()), created, ..made("a") });
         let rows = [
             (entry("u1", true), &fields, Leaving::Delete, Leaving::LeaveBehind),
             (entry("u1", true), &none, Leaving::Delete, Leaving::LeaveBehind),
@@ -162,7 +159,7 @@ mod tests {
     #[test]
     fn semantics_07_an_object_that_another_rollout_has_by_now_is_not_deleted() {
         let (object, live) = (config_ref("a"), ours("a", "u1", json!({"x": "1"})));
-        let entry = Entry { object: object.clone(), uid: Some("u1".to_owned()), created: true, body: None, seen: None };
+        let entry = made("a");
         let said = [false, true].map(|stays| leaving(&object, &live, (Some(&entry), stays), OURS));
         assert_eq!(said, [Leaving::Delete, Leaving::GiveUp]);
     }
@@ -186,8 +183,7 @@ mod tests {
         let mut live = ours("a", "u1", json!({"x": "1"}));
         live["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
         let object = config_ref("a");
-        let mut entry =
-            Entry { object: object.clone(), uid: Some("u1".to_owned()), created: true, body: None, seen: None };
+        let mut entry = made("a");
         assert_eq!(leaving(&object, &live, (Some(&entry), false), OURS), Leaving::Wait);
         // Whoever has made it.
         entry.created = false;

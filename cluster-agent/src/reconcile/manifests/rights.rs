@@ -4,7 +4,7 @@
 //! (rule 47), and only there it may create them. So that counts for objects that are there as well.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crds::ObjectRef;
@@ -16,6 +16,7 @@ use kube::{Api, Client};
 
 use super::kinds::Kind;
 use crate::cluster::{Error, call};
+use crate::lock::lock;
 
 /// The time for which a right that is there counts. One that is missing is asked for at each look: somebody may have
 /// given it.
@@ -32,7 +33,7 @@ impl Rights {
     pub async fn may_create(&self, client: &Client, (object, kind): (&ObjectRef, &Kind)) -> Result<bool, Error> {
         let (group, resource) = (kind.resource.group.clone(), kind.resource.plural.clone());
         let key = (group.clone(), resource.clone(), object.namespace.clone());
-        if self.lock().get(&key).is_some_and(|since| since.elapsed() < FRESH) {
+        if lock(&self.0).get(&key).is_some_and(|since| since.elapsed() < FRESH) {
             return Ok(true);
         }
         let resource_attributes = Some(ResourceAttributes {
@@ -47,7 +48,7 @@ impl Rights {
         let api: Api<SelfSubjectAccessReview> = Api::all(client.clone());
         let answer = call("ask for a right", api.create(&PostParams::default(), &review)).await?;
         let may = answer.status.is_some_and(|SubjectAccessReviewStatus { allowed, .. }| allowed);
-        let mut known = self.lock();
+        let mut known = lock(&self.0);
         if known.len() >= MAX_KNOWN {
             known.clear();
         }
@@ -55,10 +56,5 @@ impl Rights {
             known.insert(key, Instant::now());
         }
         Ok(may)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(String, String, String), Instant>> {
-        // A panic can't leave the map half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,17 +1,15 @@
 //! Tests of what is decided about objects, and of what is said of them.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
-use crds::{Outcome, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Outcome, RolloutAssignment};
 use serde_json::json;
 
 use super::super::super::ladder::{Answer, Next, next};
-use super::super::fixtures::{OURS, as_read, config, config_ref, live, lives, managed, ours};
+use super::super::fixtures::{OURS, as_read, config, config_ref, live, lives, made, managed, ours};
 use super::super::readiness;
 use super::super::state::Entry;
 use super::super::wanted::{seen, wanted};
 use super::*;
-use crate::assignment::fixtures::accepted;
+use crate::assignment::fixtures::{accepted, answered};
 
 /// A test's data: all that a decision is about.
 struct Case {
@@ -36,26 +34,17 @@ impl Case {
         let then = ours("a", "u1", json!({"x": "1"}));
         let mut case = Self::new(std::slice::from_ref(&manifest), &[("a", now)]);
         case.answered = Some((Outcome::Healthy, Some("wanted")));
-        case.state.note(Entry {
-            object: config_ref("a"),
-            uid: Some("u1".to_owned()),
-            created: true,
-            body: Some(super::super::wanted::hash(&manifest)),
-            seen: Some(seen(&then, OURS)),
-        });
+        let body = Some(super::super::wanted::hash(&manifest));
+        case.state.note(Entry { body, seen: Some(seen(&then, OURS)), ..made("a") });
         case.would.insert(config_ref("a"), then);
         case
     }
 
     fn as_read(&self) -> Assignment {
-        let mut object = accepted(&self.assignment.spec, None);
-        object.status = self.answered.map(|(outcome, applied)| RolloutAssignmentStatus {
-            fence: self.assignment.spec.fence,
-            outcome,
-            applied_hash: applied.map(ToOwned::to_owned),
-            ..RolloutAssignmentStatus::default()
-        });
-        Assignment::of(&object)
+        Assignment::of(&match self.answered {
+            Some((outcome, applied)) => answered(&self.assignment.spec, outcome, applied),
+            None => accepted(&self.assignment.spec, None),
+        })
     }
 
     fn with<T>(&self, ask: impl FnOnce(&Assignment, &ObjectsComparison<'_>) -> T) -> T {

@@ -156,14 +156,11 @@ mod tests {
 
     use super::super::fixtures::config_ref;
     use super::*;
+    use crate::cluster::api_error;
 
     fn target(api_version: &str, kind: &str, name: &str) -> WantedObject {
         let manifest = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}});
         WantedObject::of(&crds::Manifest(manifest))
-    }
-
-    fn answer(code: u16, message: &str) -> Error {
-        Error::Answer { what: "apply an object", code, message: message.to_owned(), causes: Vec::new() }
     }
 
     #[test]
@@ -179,18 +176,22 @@ mod tests {
         hook.manifest["webhooks"] = json!([{"name": "images.example.com"}]);
         let immutable = "Job.batch \"a\" is invalid: spec.template: Invalid value: {}: field is immutable";
         for (other, error, expected) in [
-            (target("scheduling.k8s.io/v1", "PriorityClass", "slow"), answer(403, class), true),
-            (target("scheduling.k8s.io/v1", "PriorityClass", "fast"), answer(403, class), false),
-            (target("v1", "ServiceAccount", "web"), answer(403, account), true),
-            (target("v1", "ConfigMap", "web"), answer(403, account), false),
-            (target("v1", "ResourceQuota", "small"), answer(403, quota), true),
-            (target("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "p"), answer(422, policy), true),
-            (target("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "x"), answer(422, policy), false),
-            (hook.clone(), answer(403, "admission webhook \"images.example.com\" denied the request: no"), true),
-            (hook, answer(403, policy), false),
-            (target("v1", "Namespace", "shop"), answer(403, "violates PodSecurity \"restricted:latest\""), true),
-            (target("v1", "Namespace", "shop"), answer(422, immutable), false),
-            (target("v1", "ResourceQuota", "small"), answer(503, "no"), false),
+            (target("scheduling.k8s.io/v1", "PriorityClass", "slow"), api_error(403, class), true),
+            (target("scheduling.k8s.io/v1", "PriorityClass", "fast"), api_error(403, class), false),
+            (target("v1", "ServiceAccount", "web"), api_error(403, account), true),
+            (target("v1", "ConfigMap", "web"), api_error(403, account), false),
+            (target("v1", "ResourceQuota", "small"), api_error(403, quota), true),
+            (target("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "p"), api_error(422, policy), true),
+            (
+                target("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "x"),
+                api_error(422, policy),
+                false,
+            ),
+            (hook.clone(), api_error(403, "admission webhook \"images.example.com\" denied the request: no"), true),
+            (hook, api_error(403, policy), false),
+            (target("v1", "Namespace", "shop"), api_error(403, "violates PodSecurity \"restricted:latest\""), true),
+            (target("v1", "Namespace", "shop"), api_error(422, immutable), false),
+            (target("v1", "ResourceQuota", "small"), api_error(503, "no"), false),
         ] {
             assert_eq!(may_cure(&other, &pod, &error), expected, "{} {error}", other.object);
         }
@@ -215,11 +216,11 @@ mod tests {
             (target("v1", "Namespace", "plant"), false),
             (target("v1", "ResourceQuota", "rules"), false),
         ] {
-            assert_eq!(may_cure(&other, &config_ref("a"), &answer(500, message)), expected, "{}", other.object);
+            assert_eq!(may_cure(&other, &config_ref("a"), &api_error(500, message)), expected, "{}", other.object);
         }
         let itself = within("plant", target("v1", "ConfigMap", "a"));
-        assert!(!may_cure(&itself, &itself.object, &answer(500, message)));
-        assert!(!may_cure(&itself, &config_ref("a"), &answer(500, "etcdserver: request timed out")));
+        assert!(!may_cure(&itself, &itself.object, &api_error(500, message)));
+        assert!(!may_cure(&itself, &config_ref("a"), &api_error(500, "etcdserver: request timed out")));
     }
 
     #[test]
@@ -235,7 +236,7 @@ mod tests {
         service.object.namespace = "plant".to_owned();
         let hook = target("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "rules");
         let valve = target("plant.example.com/v1", "Valve", "main").object;
-        let cured = [definition, service, hook].map(|other| may_cure(&other, &valve, &answer(500, message)));
+        let cured = [definition, service, hook].map(|other| may_cure(&other, &valve, &api_error(500, message)));
         assert_eq!(cured, [true, true, false]);
     }
 
@@ -255,7 +256,7 @@ mod tests {
         let denied = "deployments.apps \"web\" is forbidden: ValidatingAdmissionPolicy 'limits' with binding 'limits' denied \
                       request: at most 2 replicas";
         let web = all[1].object.clone();
-        let needs = all.iter().filter(|other| may_cure(other, &web, &answer(422, denied)));
+        let needs = all.iter().filter(|other| may_cure(other, &web, &api_error(422, denied)));
         let needs = needs.map(|other| other.object.clone()).collect();
         let pending = [Pending { object: web, refusal: denied.to_owned(), needs }];
         let mut chosen = first(&all, &pending);
@@ -284,7 +285,7 @@ mod tests {
     fn a_field_that_a_definition_has_yet_to_learn_is_not_final() {
         let mut definition = target("apiextensions.k8s.io/v1", "CustomResourceDefinition", "valves.plant.example.com");
         definition.manifest["spec"] = json!({"group": "plant.example.com", "names": {"kind": "Valve"}});
-        let error = answer(
+        let error = api_error(
             500,
             "failed to create typed patch object (shop/main; plant.example.com/v1, Kind=Valve): .spec.mode: \
                                  field not declared in schema",

@@ -8,7 +8,7 @@ use crds::{AssignedRollout, ObjectRef, short_sha256};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::fields::FieldSet;
+use super::fields::{FieldSet, managed, text};
 
 /// The record of one rollout.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -39,34 +39,12 @@ pub struct State {
 
 /// A change that was begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", from = "BegunChangeFormat")]
+#[serde(rename_all = "camelCase")]
 pub struct BegunChange {
     /// Hash of what the objects are set to.
     pub hash: String,
-    /// The run of the rollout that the change belongs to; none: nobody knows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rollout: Option<AssignedRollout>,
-}
-
-/// The forms in which [`BegunChange`] may be written: earlier agents wrote the hash alone, and nothing once all was set.
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum BegunChangeFormat {
-    Hash(String),
-    Whole {
-        hash: String,
-        #[serde(default)]
-        rollout: Option<AssignedRollout>,
-    },
-}
-
-impl From<BegunChangeFormat> for BegunChange {
-    fn from(written: BegunChangeFormat) -> Self {
-        match written {
-            BegunChangeFormat::Hash(hash) => Self { hash, rollout: None },
-            BegunChangeFormat::Whole { hash, rollout } => Self { hash, rollout },
-        }
-    }
+    /// The run of the rollout that the change belongs to.
+    pub rollout: AssignedRollout,
 }
 
 /// The objects as they were at one time.
@@ -200,19 +178,16 @@ impl State {
         kept.any(|kept| kept.object.is_same(object) && kept.fields.is_none())
     }
 
-    /// True if the change with this hash was begun, for this run. Where the run is not known it counts as this one:
-    /// what is there may then be half of it, and must not be observed as what was there before. What somebody else has
-    /// changed meanwhile is kept to return to all the same.
+    /// True if the change with this hash was begun, for this run: what is there may then be half of it, and must not be
+    /// observed as what was there before. What somebody else has changed meanwhile is kept to return to all the same.
     pub fn has_begun(&self, hash: &str, rollout: &AssignedRollout) -> bool {
-        let begun = self.applying.as_ref().filter(|begun| begun.hash == hash);
-        begun.is_some_and(|begun| begun.rollout.as_ref().is_none_or(|known| known == rollout))
+        self.applying.as_ref().is_some_and(|begun| begun.hash == hash && begun.rollout == *rollout)
     }
 
     /// Forgets all of another rollout that had the same name, and left its record behind: what that one made is not for
     /// this one to remove. A rollout that goes on for another one knows what that has kept, by the name in `previous`.
     pub fn disown(&mut self, rollout: &AssignedRollout, previous: Option<&str>) {
-        let begun_for = self.applying.as_ref().and_then(|begun| begun.rollout.as_ref());
-        let is_other = begun_for.is_some_and(|other| other.uid != rollout.uid);
+        let is_other = self.applying.as_ref().is_some_and(|begun| begun.rollout.uid != rollout.uid);
         if is_other && previous.is_none_or(|name| self.snapshot(name).is_none()) {
             *self = Self::default();
         }
@@ -228,16 +203,10 @@ impl State {
         self.snapshot.is_none() && !self.inventory.is_empty()
     }
 
-    /// All objects that the record speaks of.
-    pub fn objects(&self) -> Vec<ObjectRef> {
+    /// All objects that the record speaks of, some of them twice.
+    pub fn objects(&self) -> impl Iterator<Item = ObjectRef> {
         let kept = self.snapshot.iter().flat_map(|snapshot| &snapshot.objects).map(|kept| &kept.object);
-        let mut objects: Vec<ObjectRef> = self.inventory.iter().map(|entry| entry.object.clone()).collect();
-        for object in kept {
-            if !objects.iter().any(|known| known.is_same(object)) {
-                objects.push(object.clone());
-            }
-        }
-        objects
+        self.inventory.iter().map(|entry| &entry.object).chain(kept).cloned()
     }
 
     /// Finds out about objects that were missing when this was written, or have been made again since, and that a crash
@@ -262,7 +231,7 @@ impl State {
                 self.inventory.push(Entry { object, uid, created: false, body: None, seen: None });
             }
         }
-        self.applying = Some(BegunChange { hash: hash.to_owned(), rollout: Some(rollout.clone()) });
+        self.applying = Some(BegunChange { hash: hash.to_owned(), rollout: rollout.clone() });
         self.tried_back = None;
         self.left_behind.retain(|object| !now.iter().any(|kept| kept.object.is_same(object)));
     }
@@ -300,9 +269,7 @@ impl State {
 /// True if this field manager was there before all others: it has made the object. Statuses are written by controllers
 /// in no time, and say nothing.
 pub fn is_first(manager: &str, live: &Value) -> bool {
-    let entries = live.pointer("/metadata/managedFields").and_then(Value::as_array);
-    let text = |entry: &Value, name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let all = entries.into_iter().flatten().filter(|entry| text(entry, "subresource").is_empty());
+    let all = managed(live).filter(|entry| text(entry, "subresource").is_empty());
     let (ours, others): (Vec<&Value>, Vec<&Value>) =
         all.partition(|entry| text(entry, "manager") == manager && text(entry, "operation") == "Apply");
     let Some(since) = ours.iter().map(|entry| text(entry, "time")).min() else { return false };

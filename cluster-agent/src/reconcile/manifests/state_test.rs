@@ -1,11 +1,9 @@
 //! Tests of what is kept, and of what is found out after a crash.
 
-#![allow(clippy::unwrap_used)]
-
 use crds::AssignedRollout;
 use serde_json::json;
 
-use super::super::fixtures::{OURS, config_ref, live, managed, ours};
+use super::super::fixtures::{OURS, config_ref, live, made, managed, ours};
 use super::*;
 
 fn set(keys: &[&str]) -> FieldSet {
@@ -85,13 +83,7 @@ fn semantics_13_what_changed_before_it_was_first_touched_is_kept_as_it_is_then()
 
 #[test]
 fn what_is_about_to_be_applied_is_written_down_without_forgetting_what_was() {
-    let known = Entry {
-        object: config_ref("a"),
-        uid: Some("u1".to_owned()),
-        created: true,
-        body: Some("body".to_owned()),
-        seen: None,
-    };
+    let known = Entry { body: Some("body".to_owned()), ..made("a") };
     let mut state = State {
         inventory: vec![known.clone()],
         left_behind: vec![config_ref("b"), config_ref("z")],
@@ -111,13 +103,7 @@ fn what_is_about_to_be_applied_is_written_down_without_forgetting_what_was() {
 
 #[test]
 fn semantics_20_after_a_crash_only_what_we_were_first_to_write_is_our_making() {
-    let entry = |uid: Option<&str>| Entry {
-        object: config_ref("a"),
-        uid: uid.map(ToOwned::to_owned),
-        created: false,
-        body: None,
-        seen: None,
-    };
+    let entry = |uid: Option<&str>| Entry { uid: uid.map(ToOwned::to_owned), created: false, ..made("a") };
     let us = || managed(OURS, "Apply", 5, &["x"]);
     let status = json!({"manager": "controller", "operation": "Update", "subresource": "status",
         "time": "2026-01-01T00:00:01Z", "fieldsV1": {}});
@@ -188,9 +174,6 @@ fn semantics_13_what_was_begun_counts_for_its_own_run_only() {
     // All is back without anything having been set; what is applied next is held against what was observed.
     assert!(state.end_other("another") && !state.end_other("another"));
     assert_eq!(said(&state, "before"), [false; 3]);
-    // Written by an earlier agent, which had not come to its end.
-    let earlier: State = serde_json::from_value(json!({"applying": "wanted"})).unwrap();
-    assert_eq!((said(&earlier, "wanted"), said(&earlier, "other")), ([true; 3], [false; 3]));
     let done: State = serde_json::from_value(json!({"applying": null})).unwrap();
     assert!(!done.has_begun("wanted", &run(1)));
 }

@@ -50,11 +50,6 @@ impl Store {
         Self { api: Api::namespaced(client, namespace), namespace: namespace.to_owned() }
     }
 
-    /// The agent's own namespace.
-    pub fn namespace(&self) -> &str {
-        &self.namespace
-    }
-
     /// The place of a rollout's state, for people.
     pub fn place(&self, rollout: &str) -> String {
         format!("ConfigMap {}/{}", self.namespace, name(rollout))

@@ -24,18 +24,18 @@ pub(super) fn tidied(manifest: &Value) -> Value {
         fields.remove("status");
     }
     let has_pods = has_pods(&manifest);
+    if let Some(metadata) = manifest.get_mut("metadata") {
+        if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
+            annotations.retain(|name, _| !WRITTEN.contains(&name.as_str()));
+        }
+        twice::unite(metadata.get_mut("finalizers"), &[]);
+    }
     if manifest["kind"] == "ClusterRole"
         && manifest.get("aggregationRule").is_some_and(|rule| !rule.is_null())
         && let Some(role) = manifest.as_object_mut()
     {
         role.remove("rules");
         return manifest;
-    }
-    if let Some(metadata) = manifest.get_mut("metadata") {
-        if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
-            annotations.retain(|name, _| !WRITTEN.contains(&name.as_str()));
-        }
-        twice::unite(metadata.get_mut("finalizers"), &[]);
     }
     // Its data may have any name.
     if manifest["kind"] == "ConfigMap" {
@@ -113,6 +113,8 @@ mod tests {
             tidied(&role(json!({"aggregationRule": rule, "rules": []}))),
             role(json!({"aggregationRule": rule}))
         );
+        let copied = role(json!({"aggregationRule": rule, "metadata": {"annotations": {WRITTEN[0]: "x"}}}));
+        assert_eq!(tidied(&copied)["metadata"]["annotations"], json!({}));
         assert_eq!(tidied(&role(json!({"rules": []}))), role(json!({"rules": []})));
         let hook = |bundle: Value| json!({"apiVersion": "admissionregistration.k8s.io/v1", "webhooks": [{"clientConfig": bundle}]});
         assert_eq!(tidied(&hook(json!({"caBundle": ""}))), hook(json!({})));

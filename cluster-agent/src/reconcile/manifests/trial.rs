@@ -299,22 +299,16 @@ fn is_about_missing(look: &Look<'_>, error: &cluster::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crds::{Intent, Outcome, RolloutAssignmentStatus};
+    use crds::{Intent, Outcome};
 
     use super::super::fixtures::as_read;
     use super::*;
-    use crate::assignment::fixtures::accepted;
+    use crate::assignment::fixtures::answered;
 
-    fn of(intent: Intent, on_drift: OnDrift, answered: Outcome) -> Assignment {
+    fn of(intent: Intent, on_drift: OnDrift, outcome: Outcome) -> Assignment {
         let mut spec = as_read(&[]).spec;
         (spec.intent, spec.on_drift) = (intent, on_drift);
-        let mut object = accepted(&spec, None);
-        object.status = Some(RolloutAssignmentStatus {
-            fence: spec.fence,
-            outcome: answered,
-            ..RolloutAssignmentStatus::default()
-        });
-        Assignment::of(&object)
+        Assignment::of(&answered(&spec, outcome, None))
     }
 
     #[test]

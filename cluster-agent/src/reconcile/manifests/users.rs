@@ -171,15 +171,10 @@ fn names(value: &Value, object: &ObjectRef) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::super::fixtures::config_ref;
+    use super::super::fixtures::{config_ref, reference};
     use super::super::readiness::Readiness;
     use super::super::sight::Live;
     use super::*;
-
-    fn reference(api_version: &str, kind: &str, namespace: &str, name: &str) -> ObjectRef {
-        let [api_version, kind, namespace, name] = [api_version, kind, namespace, name].map(str::to_owned);
-        ObjectRef { api_version, kind, namespace, name }
-    }
 
     #[test]
     fn classes_are_in_use_while_a_pod_or_a_template_names_them() {

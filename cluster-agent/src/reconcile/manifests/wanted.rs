@@ -62,6 +62,21 @@ impl WantedObject {
         Self { object, body, manifest, replicas, fields: None, is_part: false, remade_with: None, must_be_ready: true }
     }
 
+    /// An object of which only the fields of `set` are wanted, with these values.
+    pub(super) fn of_fields(object: &ObjectRef, set: FieldSet, values: Value) -> Self {
+        let manifest = objects::manifest(object, &values);
+        Self {
+            object: object.clone(),
+            body: hash(&manifest),
+            manifest,
+            replicas: ReplicasPath::default(),
+            fields: Some((set, values)),
+            is_part: false,
+            remade_with: None,
+            must_be_ready: true,
+        }
+    }
+
     /// The number of replicas that an object has, if it is none of the manifest's business: it is left out there, and
     /// stays as it is, whoever scales the object. A zero of the rollout's own goes: no autoscaler would ever change it.
     pub(super) fn kept_replicas<'a>(&self, live: &'a Value, manager: &str) -> Option<&'a Value> {
@@ -161,18 +176,8 @@ fn with(hash: String, objects: Vec<WantedObject>, state: &State, is_return: bool
 /// The objects of a snapshot, as they are to be on the way back.
 pub(super) fn before(snapshot: &Snapshot) -> Vec<WantedObject> {
     let target = |kept: &super::state::SavedObject| {
-        let fields = kept.fields.clone()?;
-        let manifest = objects::manifest(&kept.object, &fields);
-        Some(WantedObject {
-            object: kept.object.clone(),
-            body: hash(&manifest),
-            manifest,
-            replicas: ReplicasPath::default(),
-            fields: Some((kept.set.clone(), fields)),
-            is_part: false,
-            remade_with: kept.replicas.clone(),
-            must_be_ready: kept.ready,
-        })
+        let target = WantedObject::of_fields(&kept.object, kept.set.clone(), kept.fields.clone()?);
+        Some(WantedObject { remade_with: kept.replicas.clone(), must_be_ready: kept.ready, ..target })
     };
     snapshot.objects.iter().filter_map(target).collect()
 }

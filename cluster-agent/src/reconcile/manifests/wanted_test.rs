@@ -1,24 +1,15 @@
 //! Tests of what objects are to be, in tables.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
-use crds::{Fence, Intent, Outcome, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Intent, Outcome, RolloutAssignment, RolloutAssignmentStatus};
 use serde_json::json;
 
-use super::super::fixtures::{OURS, as_read, config, config_ref, live, managed, ours};
+use super::super::fixtures::{OURS, as_read, config, config_ref, live, made, managed, ours};
 use super::super::state::{SavedObject, Snapshot};
 use super::*;
-use crate::assignment::fixtures::accepted;
+use crate::assignment::fixtures::{accepted, answered};
 
 fn of(assignment: &RolloutAssignment, applied: Option<&str>) -> Assignment {
-    let mut object = accepted(&assignment.spec, None);
-    object.status = Some(RolloutAssignmentStatus {
-        fence: Fence { epoch: 1, generation: 5 },
-        outcome: Outcome::Healthy,
-        applied_hash: applied.map(ToOwned::to_owned),
-        ..RolloutAssignmentStatus::default()
-    });
-    Assignment::of(&object)
+    Assignment::of(&answered(&assignment.spec, Outcome::Healthy, applied))
 }
 
 /// A test's record: "a" was there and not ready, "b" was not; the rollout has fields of both, and of "c".
@@ -29,12 +20,8 @@ fn state() -> State {
         SavedObject::of(&config_ref("a"), Some(&a), set.clone(), false),
         SavedObject::of(&config_ref("b"), None, FieldSet::default(), false),
     ];
-    let mut state = State { snapshot: Some(Snapshot { id: "before".to_owned(), objects }), ..State::default() };
-    for name in ["a", "b", "c"] {
-        let object = config_ref(name);
-        state.note(Entry { object, uid: Some("u1".to_owned()), created: true, body: None, seen: None });
-    }
-    state
+    let snapshot = Some(Snapshot { id: "before".to_owned(), objects });
+    State { snapshot, inventory: ["a", "b", "c"].map(made).into(), ..State::default() }
 }
 
 #[test]
@@ -105,13 +92,7 @@ fn semantics_13_without_its_record_nothing_is_brought_back_unless_there_is_nothi
 fn an_object_is_there_when_it_is_what_was_made_of_it() {
     let target = WantedObject::of(&Manifest(config("a", json!({"x": "1"}))));
     let there = ours("a", "u1", json!({"x": "1"}));
-    let entry = Entry {
-        object: config_ref("a"),
-        uid: Some("u1".to_owned()),
-        created: true,
-        body: Some(target.body.clone()),
-        seen: Some(seen(&there, OURS)),
-    };
+    let entry = Entry { body: Some(target.body.clone()), seen: Some(seen(&there, OURS)), ..made("a") };
     assert!(target.is_there(Some(&entry), Some(&there), OURS));
     let changed = ours("a", "u1", json!({"x": "2"}));
     let another = ours("a", "u2", json!({"x": "1"}));

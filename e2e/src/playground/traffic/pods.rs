@@ -47,7 +47,6 @@ fn workload_and_tag(pod: &Pod) -> Option<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::*;

@@ -1,17 +1,11 @@
-//! One rollout over three members, the canary first: what tests of stores and hubs that are lost or put back tell their
-//! story with.
+//! One rollout over three members, the canary first: for tests of rollbacks, and of stores and hubs that are lost or
+//! put back.
 
 use std::path::Path;
 
 use e2e::playground::Options;
 
-use super::{Fleet, rollout, up};
-
-pub const CANARY: &str = "prod-us-east";
-pub const WEST: &str = "prod-us-west";
-pub const MARS: &str = "prod-mars";
-/// An image that never becomes ready.
-pub const BAD: &str = "registry.example.com/checkout:never-ready-3";
+use super::{CANARY, Fleet, MARS, WEST, rollout, up};
 
 /// The three, and three controllers.
 pub async fn fleet(folder: &Path) -> Fleet {

@@ -5,19 +5,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crds::{AUTHORITIES_KEY, Enrol, HUB_KEY, IssuedCertificate, TOKEN_KEY};
-use e2e::assets::{Assets, Program};
+use e2e::assets::Program;
 use e2e::control_plane::{ControlPlane, Role};
-use e2e::harness::{TestFolder, start_cluster, wait_for};
+use e2e::harness::{TestFolder, start_cluster};
 use e2e::kubectl::Kubectl;
-use e2e::node::{Isolation, Runner, Setup, images};
-use e2e::playground::{OwnPrograms, samples};
+use e2e::node::{Isolation, Runner, Setup};
+use e2e::playground::samples;
+use e2e::programs::OwnPrograms;
 use e2e::progress::Progress;
 use e2e::room::{self, Room};
 use mutual_tls::{Credentials, Identity, TrustedAuthorities, new_key, request};
 use serde_json::Value;
 
 use super::pages::Shell;
-use super::{PATIENCE, rollout};
+use super::{assets, eventually, rollout};
 
 pub const SYSTEM: &str = "rollout-system";
 /// Names of two members.
@@ -40,9 +41,8 @@ impl Installed {
     pub async fn empty(name: &str, members: &[&str]) -> Self {
         let folder = TestFolder::new(name).unwrap();
         let programs = OwnPrograms::ensure(folder.path(), &Progress::stderr()).await.unwrap();
-        let images = images::of(&programs).await.unwrap();
-        let isolation = Isolation::Root.or_next_best(images.values().next().unwrap(), &Progress::stderr()).await;
-        let setup = Setup { images, isolation, logs: folder.path().join("logs"), slots: Vec::new() };
+        let setup =
+            Setup::new(&programs, Isolation::Root, folder.path().join("logs"), &Progress::stderr()).await.unwrap();
         let room = room::take(1 + members.len()).await;
         let hub = start_cluster(folder.path(), "hub", Role::Bare).await.unwrap();
         let mut planes = Vec::new();
@@ -72,7 +72,7 @@ impl Installed {
     /// The shell of a person who has kubectl, the plugin, Helm and the folder `deploy`, and a context for each cluster. The
     /// hub's is the current one.
     pub async fn shell(&self) -> Shell {
-        let assets = Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap();
+        let assets = assets().await;
         let plugin = self.programs().await.plugin;
         let programs = [&plugin, assets.path(Program::Kubectl), assets.path(Program::Helm)];
         let kubeconfigs = [&self.hub].into_iter().chain(&self.members).map(ControlPlane::kubeconfig);
@@ -121,15 +121,14 @@ impl Installed {
         let strategy = "{canary: {steps: [{setWeight: 50}], soakSeconds: 0}}";
         let text = rollout(name, "clusterSelector: {matchLabels: {env: prod}}", image, strategy);
         self.hub.kubectl().apply_server_side(&text).await.unwrap();
-        wait_for(&format!("{name} to bring {image}"), PATIENCE, || async {
+        eventually(&format!("{name} to bring {image}"), || async {
             let object = self.hub.kubectl().ok(&["get", "csro", name, "-o", "json"]).await?;
             let object: Value = serde_json::from_str(&object)?;
             let (status, generation) = (&object["status"], &object["metadata"]["generation"]);
             let done = status["phase"] == "Succeeded" && status["observedGeneration"] == *generation;
             Ok(if done { Ok(()) } else { Err(status.to_string()) })
         })
-        .await
-        .unwrap();
+        .await;
     }
 
     /// The generation of the Deployment on each member: how often it was changed.

@@ -5,6 +5,7 @@
 pub mod accounts;
 pub mod browser;
 pub mod canary;
+pub mod controllers;
 pub mod gitops;
 pub mod installed;
 pub mod pages;
@@ -12,14 +13,16 @@ pub mod receiver;
 mod sound;
 pub mod story;
 
-use std::ops::{Deref, DerefMut};
+use std::ops::Deref;
 use std::path::Path;
 use std::time::Duration;
 
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, RolloutAssignment};
+use e2e::assets::{Assets, Program};
 use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{self, CHECKOUT, TestFolder, WatchedWorkload, wait_for};
 use e2e::image_watch::ImageWatch;
+use e2e::kubectl::{Kubectl, Output};
 use e2e::playground::{Options, Playground};
 use e2e::progress::Progress;
 use e2e::room::{self, Room};
@@ -31,10 +34,19 @@ pub const PATIENCE: Duration = Duration::from_mins(2);
 pub const V1: &str = "registry.example.com/checkout:v1";
 pub const V2: &str = "registry.example.com/checkout:v2";
 pub const V3: &str = "registry.example.com/checkout:v3";
+pub const V4: &str = "registry.example.com/checkout:v4";
+/// An image whose pods never become ready.
+pub const BAD: &str = "registry.example.com/checkout:never-ready-3";
+
+pub const EAST: &str = "prod-us-east";
+pub const WEST: &str = "prod-us-west";
+pub const MARS: &str = "prod-mars";
+/// The member that rollouts name first.
+pub const CANARY: &str = EAST;
 
 /// A playground of a test, and its room on this machine.
 pub struct Fleet {
-    playground: Option<Playground>,
+    playground: Playground,
     _room: Room,
 }
 
@@ -42,13 +54,7 @@ impl Deref for Fleet {
     type Target = Playground;
 
     fn deref(&self) -> &Playground {
-        self.playground.as_ref().unwrap()
-    }
-}
-
-impl DerefMut for Fleet {
-    fn deref_mut(&mut self) -> &mut Playground {
-        self.playground.as_mut().unwrap()
+        &self.playground
     }
 }
 
@@ -60,13 +66,13 @@ pub async fn up(options: Options) -> Fleet {
 /// Brings a fleet up whose progress lines go elsewhere.
 pub async fn up_with(options: Options, progress: Progress) -> Fleet {
     let room = room::take(1 + options.members.len()).await;
-    Fleet { playground: Some(Playground::up(options, progress).await.unwrap()), _room: room }
+    Fleet { playground: Playground::up(options, progress).await.unwrap(), _room: room }
 }
 
 /// Ends a playground, after the controllers have said that all they keep is sound.
-pub async fn down(mut fleet: Fleet) {
+pub async fn down(fleet: Fleet) {
     sound::check(&fleet).await;
-    fleet.playground.take().unwrap().stop().await;
+    fleet.playground.stop().await;
 }
 
 /// A cluster of a test, and its room on this machine.
@@ -87,6 +93,42 @@ impl Deref for Cluster {
 pub async fn cluster(folder: &TestFolder, name: &str, role: Role) -> Cluster {
     let room = room::take(1).await;
     Cluster { plane: harness::start_cluster(folder.path(), name, role).await.unwrap(), _room: room }
+}
+
+/// The programs of clusters and charts.
+pub async fn assets() -> Assets {
+    Assets::ensure(&Program::CLUSTERS, &Progress::stderr()).await.unwrap()
+}
+
+/// kubectl as a member's administrator.
+pub fn kubectl(playground: &Playground, member: &str) -> Kubectl {
+    playground.member(member).unwrap().kubectl()
+}
+
+/// Runs a command of kubectl on a member, where it must succeed, and returns what it printed.
+pub async fn on(playground: &Playground, member: &str, arguments: &[&str]) -> String {
+    kubectl(playground, member).ok(arguments).await.unwrap()
+}
+
+/// The assignment that a member has for a rollout.
+pub async fn assignment(playground: &Playground, member: &str, rollout: &str) -> anyhow::Result<RolloutAssignment> {
+    let assignments: Api<RolloutAssignment> = Api::all(playground.member(member)?.client().await?);
+    Ok(assignments.get(rollout).await?)
+}
+
+/// Checks that a text has all these words.
+#[track_caller]
+pub fn assert_says(text: &str, words: &[&str]) {
+    for word in words {
+        assert!(text.contains(word), "no \"{word}\" in: {text}");
+    }
+}
+
+/// Checks that a command has failed with all these words.
+#[track_caller]
+pub fn assert_fails(output: &Output, words: &[&str]) {
+    assert!(!output.success, "it was done: {}", output.stdout);
+    assert_says(&output.stderr, words);
 }
 
 /// A rollout of an image of `shop/checkout`. `targets` and `strategy` are flow YAML.
@@ -123,6 +165,28 @@ pub async fn status(playground: &Playground, name: &str) -> anyhow::Result<Clust
     Ok(current.unwrap_or_default())
 }
 
+/// Waits as [`wait_for`] does, and fails the test after [`PATIENCE`].
+pub async fn eventually<T, Fut>(what: &str, look: impl FnMut() -> Fut) -> T
+where
+    Fut: Future<Output = anyhow::Result<Result<T, String>>>,
+{
+    wait_for(what, PATIENCE, look).await.unwrap()
+}
+
+/// Waits until a command of kubectl prints exactly this.
+pub async fn until_printed(kubectl: &Kubectl, arguments: &[&str], wanted: &str) {
+    eventually(&format!("kubectl {} to print \"{wanted}\"", arguments.join(" ")), || async {
+        let printed = kubectl.ok(arguments).await?;
+        Ok(if printed == wanted { Ok(()) } else { Err(printed) })
+    })
+    .await;
+}
+
+/// Waits until a cluster has no object of a kind.
+pub async fn until_none_left(kubectl: &Kubectl, kind: &str) {
+    until_printed(kubectl, &["get", kind, "-o", "name"], "").await;
+}
+
 /// Waits until the status, once it speaks of the current spec, is as wanted.
 pub async fn until(
     playground: &Playground,
@@ -131,15 +195,21 @@ pub async fn until(
     wanted: impl Fn(&ClusterScopeRolloutStatus) -> bool,
 ) -> ClusterScopeRolloutStatus {
     let what = format!("rollout {name} {what}");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let status = status(playground, name).await?;
         Ok(if wanted(&status) { Ok(status) } else { Err(format!("{status:#?}")) })
-    });
-    found.await.unwrap()
+    })
+    .await
 }
 
-pub async fn until_phase(playground: &Playground, name: &str, phase: crds::Phase) -> ClusterScopeRolloutStatus {
+pub async fn until_phase(playground: &Playground, name: &str, phase: Phase) -> ClusterScopeRolloutStatus {
     until(playground, name, &format!("to be {}", phase.as_str()), |status| status.phase == Some(phase)).await
+}
+
+/// Waits until the run with this number is in a phase.
+pub async fn until_run(playground: &Playground, name: &str, run: i64, phase: Phase) -> ClusterScopeRolloutStatus {
+    let what = format!("to be {} in run {run}", phase.as_str());
+    until(playground, name, &what, |status| status.run == run && status.phase == Some(phase)).await
 }
 
 pub async fn until_waiting(playground: &Playground, name: &str, reason: &str) -> ClusterScopeRolloutStatus {
@@ -154,6 +224,14 @@ pub async fn checkouts(playground: &Playground) -> Vec<(String, String, i64)> {
     views.into_iter().map(|(member, view)| (member, view.image, view.generation)).collect()
 }
 
+/// Checks that one member's checkout was changed and taken back since `before`, once, and that no other was touched.
+pub async fn assert_there_and_back(playground: &Playground, before: &[(String, String, i64)], touched: &str) {
+    for ((member, old_image, old), (_, image, new)) in before.iter().zip(&checkouts(playground).await) {
+        let changes = if member == touched { 2 } else { 0 };
+        assert_eq!((image, *new), (old_image, old + changes), "{member}");
+    }
+}
+
 /// Members whose checkout Deployment has this image.
 pub async fn members_with(playground: &Playground, image: &str) -> Vec<String> {
     let all = checkouts(playground).await;
@@ -163,42 +241,40 @@ pub async fn members_with(playground: &Playground, image: &str) -> Vec<String> {
 /// The Deployment of one member gets another image by somebody else's hand.
 pub async fn meddle(playground: &Playground, member: &str, image: &str) {
     let set = format!("app={image}");
-    let kubectl = playground.member(member).unwrap().kubectl();
-    kubectl.ok(&["set", "image", "-n", "shop", "deployment/checkout", &set]).await.unwrap();
+    on(playground, member, &["set", "image", "-n", "shop", "deployment/checkout", &set]).await;
 }
 
 pub async fn until_image(playground: &Playground, member: &str, image: &str) {
-    wait_for(&format!("{member} to run {image}"), PATIENCE, || async {
+    eventually(&format!("{member} to run {image}"), || async {
         let running = members_with(playground, image).await;
         Ok(if running.iter().any(|one| one == member) { Ok(()) } else { Err(format!("{running:?} run it")) })
     })
-    .await
-    .unwrap();
+    .await;
 }
 
 /// Waits until `describe` of a rollout has all these words, and answers all of it. Events come a little after the
 /// status.
 pub async fn until_described(playground: &Playground, rollout: &str, words: &[&str]) -> String {
     let what = format!("what is said about {rollout}");
-    let found = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let text = playground.kubectl().ok(&["describe", "csro", rollout]).await?;
         let missing: Vec<_> = words.iter().filter(|word| !text.contains(**word)).collect();
         Ok(if missing.is_empty() { Ok(text.clone()) } else { Err(format!("no {missing:?} in:\n{text}")) })
-    });
-    found.await.unwrap()
+    })
+    .await
 }
 
 /// Waits until the workload is healthy on this member, or on every one.
 pub async fn until_rolled_out(playground: &Playground, member: Option<&str>, watched: WatchedWorkload<'_>) {
     let clients = playground.member_clients().await.unwrap();
     let what = format!("{} to be healthy", member.unwrap_or("every member"));
-    let healthy = wait_for(&what, PATIENCE, || async {
+    eventually(&what, || async {
         let seen = harness::views(&clients, watched).await?;
         let meant = seen.iter().filter(|(name, _)| member.is_none_or(|member| name.as_str() == member));
         let (well, ill): (Vec<_>, Vec<_>) = meant.partition(|(_, view)| view.is_rolled_out());
         Ok(if ill.is_empty() && !well.is_empty() { Ok(()) } else { Err(format!("{ill:?}")) })
-    });
-    healthy.await.unwrap();
+    })
+    .await;
 }
 
 /// Watches the checkout Deployment of each member.

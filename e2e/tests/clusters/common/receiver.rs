@@ -1,18 +1,15 @@
 //! A webhook that Alertmanagers and controllers tell, and that counts what it was told.
 
-#![allow(dead_code)]
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use e2e::harness::wait_for;
 use serde::Deserialize;
 use tokio::net::TcpListener;
 
-use super::PATIENCE;
+use super::eventually;
 
 /// One alert of one notification.
 #[derive(Clone, Debug, Deserialize)]
@@ -26,6 +23,14 @@ pub struct AlertMessage {
     pub by: String,
 }
 
+impl AlertMessage {
+    /// True if this Alertmanager says so of the alert with this name in this run.
+    fn says(&self, by: &str, status: &str, (name, run): (&str, i64)) -> bool {
+        let is_it = self.labels["alertname"] == name && self.labels.get("run") == Some(&run.to_string());
+        is_it && self.by == by && self.status == status
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Notification {
@@ -34,10 +39,7 @@ struct Notification {
     alerts: Vec<AlertMessage>,
 }
 
-#[derive(Clone, Default)]
-struct Messages {
-    alerts: Arc<Mutex<Vec<AlertMessage>>>,
-}
+type Messages = Arc<Mutex<Vec<AlertMessage>>>;
 
 /// The webhook, for as long as the test runs.
 pub struct Receiver {
@@ -62,36 +64,24 @@ impl Receiver {
     }
 
     /// Counts the messages in which an Alertmanager said this of an alert with this name in this run.
-    pub fn count(&self, by: &str, status: &str, (name, run): (&str, i64)) -> usize {
-        let heard = self.heard.alerts.lock().unwrap();
-        let run = run.to_string();
-        let is = |one: &&AlertMessage| {
-            one.by == by
-                && one.status == status
-                && one.labels["alertname"] == name
-                && one.labels.get("run") == Some(&run)
-        };
-        heard.iter().filter(is).count()
+    pub fn count(&self, by: &str, status: &str, alert: (&str, i64)) -> usize {
+        self.heard.lock().unwrap().iter().filter(|one| one.says(by, status, alert)).count()
     }
 
     /// Waits until an Alertmanager has said this of an alert.
     pub async fn until(&self, by: &str, status: &str, (name, run): (&str, i64)) -> AlertMessage {
         let what = format!("{by} to say that {name} of run {run} is {status}");
-        let told = wait_for(&what, PATIENCE, || async {
-            let heard = self.heard.alerts.lock().unwrap().clone();
-            let run = run.to_string();
-            let found = heard.iter().find(|one| {
-                let same = one.labels["alertname"] == name && one.labels.get("run") == Some(&run);
-                one.by == by && one.status == status && same
-            });
+        eventually(&what, || async {
+            let heard = self.heard.lock().unwrap().clone();
+            let found = heard.iter().find(|one| one.says(by, status, (name, run)));
             let said =
                 || heard.iter().map(|one| format!("{} {} {:?}", one.by, one.status, one.labels)).collect::<Vec<_>>();
             Ok(found.cloned().ok_or_else(|| said().join("\n")))
-        });
-        told.await.unwrap()
+        })
+        .await
     }
 }
 
 async fn hear(State(heard): State<Messages>, Json(Notification { by, alerts }): Json<Notification>) {
-    heard.alerts.lock().unwrap().extend(alerts.into_iter().map(|one| AlertMessage { by: by.clone(), ..one }));
+    heard.lock().unwrap().extend(alerts.into_iter().map(|one| AlertMessage { by: by.clone(), ..one }));
 }

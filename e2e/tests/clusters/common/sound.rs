@@ -1,10 +1,9 @@
 //! Checks that must hold at the end of every test, whatever it did.
 
-use e2e::harness::wait_for;
 use e2e::playground::Playground;
 use reqwest::StatusCode;
 
-use super::PATIENCE;
+use super::eventually;
 
 /// Asks every controller. One that the test has ended is brought back first: what it has on disk counts, too.
 pub async fn check(playground: &Playground) {
@@ -45,12 +44,12 @@ async fn decisions(playground: &Playground, arguments: &[&str]) -> String {
 /// read and found broken fails the test at once.
 async fn is_consistent(playground: &Playground, controller: &str) {
     let what = format!("{controller} to have checked what is stored");
-    let said = wait_for(&what, PATIENCE, || async {
+    let (status, text) = eventually(&what, || async {
         let answer = playground.ask_operations(controller, "/debug/consistency").await?;
         let (status, text) = (answer.status(), answer.text().await?);
         let knows = matches!(status, StatusCode::OK | StatusCode::INTERNAL_SERVER_ERROR);
         Ok(if knows { Ok((status, text)) } else { Err(format!("{status}: {text}")) })
-    });
-    let (status, text) = said.await.unwrap();
+    })
+    .await;
     assert_eq!(status, StatusCode::OK, "{controller} finds faults: {text}");
 }

@@ -1,7 +1,5 @@
 //! The decisions of a rollout, as the controllers tell them, and changes to members of a playground.
 
-#![allow(dead_code)]
-
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;

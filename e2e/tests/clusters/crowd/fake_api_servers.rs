@@ -11,8 +11,7 @@ use axum::extract::{Extension, Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use e2e::kubeconfig::{self, Server, User};
 use e2e::pki::{Authority, HOST_ORGANIZATION};
 use futures::stream;
 use mutual_tls::{Credentials, Identity, Peer};
@@ -72,16 +71,8 @@ impl FakeApiServers {
     /// The kubeconfig of a cluster.
     pub fn kubeconfig(&self, name: &str) -> String {
         let pair = self.authority.issue(HOST_ORGANIZATION, name).unwrap();
-        let encoded = |text: &str| STANDARD.encode(text);
-        json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": name,
-            "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
-            "clusters": [{"name": name, "cluster": {"server": self.url,
-                "certificate-authority-data": encoded(self.authority.certificate())}}],
-            "users": [{"name": name, "user": {"client-certificate-data": encoded(&pair.certificate),
-                "client-key-data": encoded(&pair.key)}}],
-        })
-        .to_string()
+        let server = Server { url: self.url.clone(), ca: self.authority.certificate().to_owned() };
+        kubeconfig::text(name, &server, &User::Certificate(pair)).unwrap()
     }
 
     /// Makes a cluster's API server leave all requests without an answer, or answer again.

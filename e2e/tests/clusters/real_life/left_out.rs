@@ -1,8 +1,7 @@
 //! Fields that a manifest leaves out go back to their defaults, or stay with whoever they belong to.
 
-use super::{MEMBERS, found, kubectl, on_members, succeeds};
-use crate::common::PATIENCE;
-use e2e::harness::wait_for;
+use super::{MEMBERS, found, on_members, succeeds};
+use crate::common::{eventually, kubectl};
 use e2e::playground::Playground;
 
 /// The namespaces of these cases.
@@ -37,12 +36,11 @@ pub(super) async fn a_container_that_a_policy_adds_when_an_object_is_made_stays(
     let first = include_str!("injected.yaml");
     for member in MEMBERS {
         let member = kubectl(playground, member);
-        wait_for("the policy to take effect", PATIENCE, || async {
+        eventually("the policy to take effect", || async {
             let made = member.ok(&MAKE).await?;
             Ok(if made.contains("proxy") { Ok(()) } else { Err(made) })
         })
-        .await
-        .unwrap();
+        .await;
     }
     succeeds(playground, "injected", 1, first).await;
     succeeds(playground, "injected", 2, &first.replace("app:v1", "app:v2")).await;

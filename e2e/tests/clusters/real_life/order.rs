@@ -1,35 +1,25 @@
 //! Objects that come and go in an order of their own: those that a rollout drops, hands on, hides or blocks.
 
-use super::{MEMBERS, ends, found, kubectl, on_members, specs, succeeds};
-use crate::common::{PATIENCE, apply, until_phase, until_waiting};
+use super::{MEMBERS, ends, found, on_members, revisions_in, specs, succeeds, until_found};
+use crate::common::{apply, eventually, kubectl, until_phase, until_waiting};
 use crds::Phase;
-use e2e::harness::wait_for;
 use e2e::playground::Playground;
-
-fn revisions(text: &str) -> Vec<&str> {
-    text.split("\n---\n").collect()
-}
 
 /// A policy without its fields would block all pods of its namespace.
 pub async fn what_was_there_before_keeps_its_content_when_it_is_dropped(playground: &Playground) {
     on_members(playground, include_str!("dropped-before.yaml")).await;
     let before = specs(playground, "dropped", "networkpolicies").await;
-    let revisions = revisions(include_str!("dropped.yaml"));
+    let revisions = revisions_in(include_str!("dropped.yaml"));
     succeeds(playground, "dropped", 1, revisions[0]).await;
     let label = "{.metadata.labels.rollout\\.example\\.com/rollout}";
     assert_eq!(found(playground, "dropped", "networkpolicy/db", label).await, ["dropped"; 2]);
     succeeds(playground, "dropped", 2, revisions[1]).await;
-    wait_for("the policy to be given up", PATIENCE, || async {
-        let left = found(playground, "dropped", "networkpolicy/db", label).await;
-        Ok(if left == ["", ""] { Ok(()) } else { Err(format!("{left:?}")) })
-    })
-    .await
-    .unwrap();
+    until_found(playground, "dropped", "networkpolicy/db", label, "").await;
     assert_eq!(specs(playground, "dropped", "networkpolicies").await, before);
 }
 
 pub async fn an_object_moves_from_one_rollout_to_another(playground: &Playground) {
-    let revisions = revisions(include_str!("moved.yaml"));
+    let revisions = revisions_in(include_str!("moved.yaml"));
     succeeds(playground, "moved-from", 1, revisions[0]).await;
     let before = found(playground, "moved", "configmap/kept", "{.metadata.uid}").await;
     apply(playground, revisions[1]).await;
@@ -44,7 +34,7 @@ pub async fn an_object_moves_from_one_rollout_to_another(playground: &Playground
 
 /// While nobody converts them, objects of the kind can't be read.
 pub async fn a_definition_that_hides_its_objects_is_taken_back(playground: &Playground) {
-    let revisions = revisions(include_str!("hidden.yaml"));
+    let revisions = revisions_in(include_str!("hidden.yaml"));
     succeeds(playground, "hidden", 1, revisions[0]).await;
     ends(playground, ("hidden", 2), revisions[1], Phase::RolledBack).await;
     let size = async || found(playground, "hidden", "pump/main", "{.spec.size}").await;
@@ -54,7 +44,7 @@ pub async fn a_definition_that_hides_its_objects_is_taken_back(playground: &Play
 }
 
 pub async fn a_webhook_without_a_server_is_mended_by_the_change_that_it_blocks(playground: &Playground) {
-    for (run, revision) in (1..).zip(revisions(include_str!("blocked.yaml"))) {
+    for (run, revision) in (1..).zip(revisions_in(include_str!("blocked.yaml"))) {
         succeeds(playground, "blocked", run, revision).await;
     }
     assert_eq!(found(playground, "blocked", "configmap/rules", "{.data.level}").await, ["2"; 2]);
@@ -69,12 +59,11 @@ pub async fn a_larger_volume_claim_waits_for_a_person(playground: &Playground) {
     let bound = r#"{"status": {"phase": "Bound", "capacity": {"storage": "5Gi"}}}"#;
     let bind = ["patch", "pvc/data", "-n", "enlarged", "--subresource=status", "--type=merge", "-p", bound];
     for member in MEMBERS {
-        wait_for("the claim to be there", PATIENCE, || async {
+        eventually("the claim to be there", || async {
             let output = kubectl(playground, member).run(&bind).await?;
             Ok(if output.success { Ok(()) } else { Err(output.stderr) })
         })
-        .await
-        .unwrap();
+        .await;
     }
     until_phase(playground, "enlarged", Phase::Succeeded).await;
     apply(playground, &first.replace("5Gi", "6Gi")).await;

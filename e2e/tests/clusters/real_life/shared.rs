@@ -2,34 +2,28 @@
 
 use std::time::Duration;
 
-use super::{CANARY, found, kubectl, on_members, succeeds};
-use crate::common::{PATIENCE, apply, until_phase, until_waiting};
+use super::{found, on_members, revisions_in, succeeds, until_found};
+use crate::common::{CANARY, apply, eventually, kubectl, on, until_phase, until_waiting};
 use crds::Phase;
-use e2e::harness::wait_for;
 use e2e::playground::Playground;
 
 /// The namespaces of these cases.
 pub(super) const NAMESPACES: [&str; 2] = ["shared", "contested"];
 
 pub(super) async fn what_others_have_set_beside_it_keeps_no_field_from_being_set(playground: &Playground) {
-    let revisions: Vec<&str> = include_str!("shared.yaml").split("\n---\n").collect();
+    let revisions = revisions_in(include_str!("shared.yaml"));
     for member in super::MEMBERS {
         let create = ["create", "deployment", "app", "-n", "shared", "--image=app", "--field-manager=helm"];
-        kubectl(playground, member).ok(&create).await.unwrap();
+        on(playground, member, &create).await;
     }
     succeeds(playground, "shared", 1, revisions[0]).await;
-    let strategy = async || found(playground, "shared", "deployment/app", "{.spec.strategy}").await;
-    assert_eq!(strategy().await, [r#"{"type":"Recreate"}"#; 2]);
+    let strategy = found(playground, "shared", "deployment/app", "{.spec.strategy}").await;
+    assert_eq!(strategy, [r#"{"type":"Recreate"}"#; 2]);
     let canary = kubectl(playground, CANARY);
     let rolling =
         ["patch", "deployment/app", "-n", "shared", "-p", r#"{"spec": {"strategy": {"type": "RollingUpdate"}}}"#];
     canary.ok(&rolling).await.unwrap();
-    wait_for("the strategy to be repaired", PATIENCE, || async {
-        let now = strategy().await;
-        Ok(if now == [r#"{"type":"Recreate"}"#; 2] { Ok(()) } else { Err(format!("{now:?}")) })
-    })
-    .await
-    .unwrap();
+    until_found(playground, "shared", "deployment/app", "{.spec.strategy}", r#"{"type":"Recreate"}"#).await;
     canary.ok(&["set", "env", "deployment/app", "-n", "shared", "-c", "shim", "HAND=1"]).await.unwrap();
     succeeds(playground, "shared", 2, revisions[1]).await;
     let containers = found(playground, "shared", "deployment/app", "{.spec.template.spec.containers[*].name}").await;
@@ -38,7 +32,7 @@ pub(super) async fn what_others_have_set_beside_it_keeps_no_field_from_being_set
 
 /// It can't be known before the rest is there.
 pub(super) async fn what_is_refused_after_others_were_made_takes_them_back(playground: &Playground) {
-    let rollout = include_str!("contested.yaml").split("\n---\n").nth(1).unwrap();
+    let rollout = revisions_in(include_str!("contested.yaml"))[1];
     apply(playground, rollout).await;
     until_phase(playground, "halved", Phase::RolledBack).await;
     let told = until_waiting(playground, "halved", "Quarantined").await.waiting_on.unwrap().message;
@@ -53,8 +47,7 @@ pub(super) async fn what_is_refused_before_anything_is_changed_waits_without_a_d
                   {apiVersion: v1, kind: Service, metadata: {namespace: contested, name: old}, spec: {type: NodePort, ports: \
                   [{port: 80, nodePort: 31234}]}}";
     on_members(playground, before).await;
-    let rollouts: Vec<&str> = include_str!("contested.yaml").split("\n---\n").collect();
-    let rollout = rollouts[0];
+    let rollout = revisions_in(include_str!("contested.yaml"))[0];
     apply(playground, rollout).await;
     let told = until_waiting(playground, "contested", "Refused").await.waiting_on.unwrap().message;
     assert!(told.contains(".data.color belongs to 'kubectl"), "{told}");
@@ -62,14 +55,13 @@ pub(super) async fn what_is_refused_before_anything_is_changed_waits_without_a_d
     until_waiting(playground, "contested", "Refused").await;
     apply(playground, &rollout.replace("spec:\n  targetClusters", "spec:\n  forceConflicts: true\n  targetClusters"))
         .await;
-    wait_for("the port alone to be named", PATIENCE, || async {
+    eventually("the port alone to be named", || async {
         let told = until_waiting(playground, "contested", "Refused").await.waiting_on.unwrap().message;
         Ok(if told.contains("already allocated") && !told.contains("color") { Ok(()) } else { Err(told) })
     })
-    .await
-    .unwrap();
+    .await;
     for member in super::MEMBERS {
-        kubectl(playground, member).ok(&["delete", "service", "old", "-n", "contested"]).await.unwrap();
+        on(playground, member, &["delete", "service", "old", "-n", "contested"]).await;
     }
     until_phase(playground, "contested", Phase::Succeeded).await;
     assert_eq!(found(playground, "contested", "configmap/settings", "{.data.color}").await, ["red"; 2]);

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crds::{AgentInfo, Phase, Register};
-use e2e::harness::wait_for;
 use e2e::pki::MEMBER_ORGANIZATION;
 use e2e::playground::Playground;
 use e2e::process::resident_kibibytes;
@@ -17,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::{self, Runtime};
 
 use super::{EAGER, MEMBER, OTHER};
-use crate::common::{PATIENCE, V1, V2, apply, rollout, until_phase};
+use crate::common::{PATIENCE, V1, V2, apply, eventually, rollout, until_phase};
 
 const IDLE: usize = 2_000;
 const SLOW: usize = 1_000;
@@ -44,7 +43,7 @@ pub async fn harms_nobody_else(playground: &Playground) {
     while started.elapsed() < Duration::from_secs(seconds) || runs < 2 || awaits_refusal() {
         for (replica, _) in playground.controllers() {
             let probed_at = Instant::now();
-            wait_for(&format!("{replica} to answer its probe"), PATIENCE, || async {
+            eventually(&format!("{replica} to answer its probe"), || async {
                 let ready = playground.ask_operations(&replica, "/readyz").await?;
                 let (status, text) = (ready.status(), ready.text().await?);
                 if bears_elections && text == "the store has no leader" {
@@ -53,8 +52,7 @@ pub async fn harms_nobody_else(playground: &Playground) {
                 assert_eq!(status, StatusCode::OK, "{replica}: {text}");
                 Ok(Ok(()))
             })
-            .await
-            .unwrap();
+            .await;
             longest = longest.max(probed_at.elapsed());
         }
         // Each run changes the member there and back, through the leader.
@@ -70,14 +68,13 @@ pub async fn harms_nobody_else(playground: &Playground) {
     }
     let metrics = playground.metrics(&id).await.unwrap();
     drop(flood);
-    wait_for("a connection of the member that was played", PATIENCE, || async {
+    eventually("a connection of the member that was played", || async {
         let authority = playground.authority();
         let client = authority.client(&authority.issue(MEMBER_ORGANIZATION, OTHER)?)?;
         let answer = client.get(format!("{}/v1/assignments", playground.agents_url(&id)?)).send().await?;
         Ok(if answer.status().is_success() { Ok(()) } else { Err(answer.status().to_string()) })
     })
-    .await
-    .unwrap();
+    .await;
     let [taken, refused] = [0, 1].map(|kind| registered[kind].load(Relaxed));
     eprintln!(
         "{IDLE} idle connections, {SLOW} slow bodies and {} registrations ({refused} refused) in {} s: {runs} rollouts succeeded, \
@@ -119,11 +116,10 @@ async fn start(playground: &Playground, controller: &str) -> (Flood, Counts) {
         flood.spawn(register(client(EAGER), format!("{hub}/v1/register"), Arc::clone(&counts)));
     }
     // Before the crowd, which pushes out handshakes that are slow: on a busy machine these would never get in.
-    wait_for("the first refused registration", PATIENCE, || async {
+    eventually("the first refused registration", || async {
         Ok(if counts[1].swap(0, Relaxed) > 0 { Ok(()) } else { Err(format!("{counts:?}")) })
     })
-    .await
-    .unwrap();
+    .await;
     for number in 0..IDLE {
         let address = if number % 2 == 0 { of_agents.clone() } else { of_people.clone() };
         flood.spawn(sit(address));

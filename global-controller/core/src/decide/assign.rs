@@ -1,6 +1,8 @@
 //! Fifth step: members of the waves begun are told what to do, first to report what they run, then to run the revision,
 //! as far as limits and troubles allow.
 
+use std::collections::BTreeSet;
+
 use crds::{Intent, OnDrift};
 
 use super::{advance, assignment, domains::Domains, draft::Draft, gate};
@@ -24,7 +26,7 @@ pub(super) fn tell(draft: &mut Draft<'_>, which: Which, rollout: &Rollout) {
     let chooses =
         run.gating.trial != Trial::Done || rollout.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
     let most = if chooses && room > 0 { usize::MAX } else { room.min(MAX_MEMBERS_PER_DECISION + 1) };
-    let ready: Vec<String> = tally.in_place(Place::Ready).take(most).cloned().collect();
+    let ready: Vec<String> = tally.roster.in_place(Place::Ready).take(most).cloned().collect();
     observe(draft, which, rollout, &run, nothing_touched);
     if ready.is_empty() {
         return;
@@ -133,25 +135,34 @@ fn apply(draft: &mut Draft<'_>, which: Which, rollout: &Rollout, run: &Run, (rea
 /// specification, and the end of the run, while the assignment is out.
 pub(super) fn follow_standing(draft: &mut Draft<'_>, which: Which) {
     let Some(run) = draft.run(which).cloned() else { return };
-    let outdated = |(name, record): (&String, &MemberRecord)| {
-        let (intent, standing) = wanted_standing(draft, &run, name, record)?;
-        (standing != record.standing && has_order(draft, name, record, intent)).then(|| (name.clone(), standing))
-    };
+    // A decision that looks at a catch-up looks at everybody, so only the latest run hands its list on.
+    let mut outdated = if which == Which::Latest { std::mem::take(&mut draft.outdated) } else { BTreeSet::new() };
+    let if_outdated =
+        |(name, record): (&String, &MemberRecord)| new_standing(draft, &run, name, record).map(|_| name.clone());
     // With another stage of the run it may be another one for everybody.
-    let outdated: Vec<(String, Standing)> = if draft.has_turned() {
-        draft.state.members.iter().filter_map(outdated).collect()
+    if draft.has_turned() {
+        outdated.extend(draft.state.members.iter().filter_map(if_outdated));
     } else {
-        draft.concerned().filter_map(outdated).collect()
-    };
-    if draft.more {
-        // The next decision may look at those alone who have news.
-        return draft.left.extend(outdated.into_iter().map(|(name, _)| name));
+        outdated.extend(draft.concerned().filter_map(if_outdated));
     }
-    for (name, standing) in outdated {
+    while !draft.more
+        && let Some(name) = outdated.pop_first()
+    {
+        let record = draft.state.members.get(&name);
+        let Some(standing) = record.and_then(|record| new_standing(draft, &run, &name, record)) else { continue };
         if draft.may_settle(&name) {
             assignment::repeat(draft, &name, standing);
         }
     }
+    if which == Which::Latest {
+        draft.outdated = outdated;
+    }
+}
+
+/// The standing that a member's assignment is to have, if it has another one.
+fn new_standing(draft: &Draft<'_>, run: &Run, name: &str, record: &MemberRecord) -> Option<Standing> {
+    let (intent, standing) = wanted_standing(draft, run, name, record)?;
+    (standing != record.standing && has_order(draft, name, record, intent)).then_some(standing)
 }
 
 /// The assignment in which a member's standing matters, and what that is to be; none where there is no such assignment.

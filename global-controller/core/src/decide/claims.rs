@@ -105,6 +105,12 @@ pub(super) fn release_unneeded(draft: &mut Draft<'_>, rollout: &Rollout, order: 
     });
 }
 
+/// True if the rollout has a claim on an object that its accepted revision has dropped: a report may release it.
+pub(super) fn holds_dropped(draft: &Draft<'_>, rollout: &Rollout) -> bool {
+    let mut held = draft.inputs.claims.of(&draft.state.header.uid);
+    needed(&draft.state, rollout).is_some_and(|needed| held.any(|(_, target)| !needed.contains(target)))
+}
+
 /// The objects of the accepted revision, and of the next one; none while a run is on its way or was taken back, as members
 /// may go back to what any earlier revision had.
 fn needed(state: &RolloutState, rollout: &Rollout) -> Option<BTreeSet<Target>> {

@@ -40,8 +40,23 @@ pub(super) struct Draft<'a> {
     pub left: BTreeSet<String>,
     /// Places in the latest plan of members whose answers are to be settled yet, where only some have news.
     pub unsettled: BTreeSet<usize>,
+    /// Members of the latest run whose assignments are to be written anew yet, with another standing.
+    pub outdated: BTreeSet<String>,
     /// The latest run and its stage before.
     began_in: Option<(i64, Discriminant<Stage>)>,
+}
+
+/// The findings and the news that a decision leaves to the next one.
+#[derive(Clone, Debug)]
+pub(super) struct Leftover {
+    /// The findings about the places of the members.
+    pub findings: Findings,
+    /// Members whose news the decision had no room for.
+    pub news: BTreeSet<String>,
+    /// Places in the latest plan of members whose answers are to be settled yet.
+    pub unsettled: BTreeSet<usize>,
+    /// Members of the latest run whose assignments are to be written anew yet, with another standing.
+    pub outdated: BTreeSet<String>,
 }
 
 /// The places of members, kept up with their records.
@@ -77,24 +92,21 @@ impl<'a> Draft<'a> {
             news: None,
             left: BTreeSet::new(),
             unsettled: BTreeSet::new(),
+            outdated: BTreeSet::new(),
             began_in: place_of_run(state),
         }
     }
 
     /// A decision that goes on from what the one before has found out, since only these members have news, and those
     /// whose time ran out.
-    pub fn after(
-        state: &RolloutState,
-        inputs: &'a Inputs,
-        findings: Findings,
-        (mut news, mut unsettled): (BTreeSet<String>, BTreeSet<usize>),
-    ) -> Self {
+    pub fn after(state: &RolloutState, inputs: &'a Inputs, leftover: Leftover, reported: BTreeSet<String>) -> Self {
+        let Leftover { findings, mut news, mut unsettled, outdated } = leftover;
         let now = inputs.now;
-        news.extend(findings.latest.iter().flat_map(|tally| tally.due_until(now)).cloned());
-        news.extend(findings.returns.iter().flat_map(|returns| returns.due_until(now)).cloned());
-        unsettled.extend(news.iter().filter_map(|name| findings.latest.as_ref()?.position(name)));
-        let mut draft = Self::new(state, inputs);
-        draft.unsettled = unsettled;
+        news.extend(reported);
+        news.extend(findings.latest.iter().flat_map(|tally| tally.roster.due_until(now)).cloned());
+        news.extend(findings.returns.iter().flat_map(|returns| returns.roster.due_until(now)).cloned());
+        unsettled.extend(news.iter().filter_map(|name| findings.latest.as_ref()?.roster.position(name)));
+        let mut draft = Self { unsettled, outdated, ..Self::new(state, inputs) };
         draft.keep_findings(findings);
         for name in &news {
             draft.tallies.note(name);
@@ -106,6 +118,11 @@ impl<'a> Draft<'a> {
     /// True if the latest run has come to another stage in this decision.
     pub fn has_turned(&self) -> bool {
         place_of_run(&self.state) != self.began_in
+    }
+
+    /// True if the latest run has come to its end in this decision.
+    pub fn has_ended(&self) -> bool {
+        self.has_turned() && self.state.run().is_some_and(Run::is_over)
     }
 
     /// The records of members that may have news.

@@ -1,26 +1,12 @@
 //! Last step: what people are told, and when the next decision is due.
 
-use std::collections::BTreeSet;
-
-use super::draft::Draft;
+use super::draft::{Draft, Leftover};
 use crate::campaign::Which;
 use crate::decision::{Decision, EventKind};
 use crate::gates::OpenGate;
-use crate::picture::{Findings, Picture};
-use crate::tally::Tally;
+use crate::picture::Picture;
 use crate::waiting::{catch_up_hold, choose};
 use crate::{Clock, Millis, RolloutState, Stage, WaitingOn, alerts, history};
-
-/// The findings and the news that a decision leaves to the next one.
-#[derive(Clone, Debug)]
-pub(super) struct Leftover {
-    /// The findings about the places of the members.
-    pub findings: Findings,
-    /// Members whose news the decision had no room for.
-    pub news: BTreeSet<String>,
-    /// Places in the latest plan of members whose answers are to be settled yet.
-    pub unsettled: BTreeSet<usize>,
-}
 
 /// Completes a decision: past runs, holds that are new, alerts, its number and time. What the next one can use is
 /// handed on.
@@ -36,14 +22,17 @@ pub(super) fn explain(mut draft: Draft<'_>, before: &RolloutState) -> (Decision,
     }
     let wake_at = wake_at(&mut draft);
     let findings = draft.take_findings();
-    let Draft { mut state, inputs, more, commands, mut changed, left: news, unsettled, .. } = draft;
+    let Draft { mut state, inputs, more, commands, mut changed, left: news, unsettled, outdated, .. } = draft;
     changed.retain(|member| state.members.get(member) != before.members.get(member));
     let same = commands.is_empty() && changed.is_empty() && is_same_beside_members(&state, before);
     if !same {
         state.header.decisions += 1;
         state.header.decided_at = inputs.now;
     }
-    (Decision { state, commands, changed_members: changed, more, wake_at }, Leftover { findings, news, unsettled })
+    (
+        Decision { state, commands, changed_members: changed, more, wake_at },
+        Leftover { findings, news, unsettled, outdated },
+    )
 }
 
 fn is_same_beside_members(state: &RolloutState, before: &RolloutState) -> bool {
@@ -53,7 +42,7 @@ fn is_same_beside_members(state: &RolloutState, before: &RolloutState) -> bool {
 
 fn tell(draft: &mut Draft<'_>) {
     let findings = draft.take_findings();
-    let picture = Picture::with(&draft.state, draft.inputs, findings);
+    let picture = Picture::for_decision(&draft.state, draft.inputs, findings);
     let waiting = choose::of(&picture);
     let catch_up = catch_up_hold(&picture, waiting.as_ref());
     let facts = alerts::facts(&picture, waiting.as_ref(), catch_up.as_ref());
@@ -93,12 +82,12 @@ fn wake_at(draft: &mut Draft<'_>) -> Option<Millis> {
     let silence = OpenGate::of(run).and_then(|gate| gate.watchdog_falls_silent(inputs));
     let (judges, returns) = (run.judges(), run.stage == Stage::RollingBack || deleted);
     let deadline = if returns {
-        draft.returns().next_deadline()
+        draft.returns().roster.next_due()
     } else if judges {
-        draft.tally(Which::Latest).and_then(Tally::next_deadline)
+        draft.tally(Which::Latest).and_then(|tally| tally.roster.next_due())
     } else {
         None
     };
-    let catch_up = if deleted { None } else { draft.tally(Which::CatchUp).and_then(Tally::next_deadline) };
+    let catch_up = if deleted { None } else { draft.tally(Which::CatchUp).and_then(|tally| tally.roster.next_due()) };
     [clock, deadline, catch_up, gate, silence].into_iter().flatten().filter(|at| *at > inputs.now).min()
 }

@@ -299,10 +299,10 @@ fn follow_late_membership(draft: &Draft<'_>, campaign: &mut Campaign, ours: &[St
 
 /// True if somebody needs the catch-up who is not in it. One that was withdrawn and has been forgotten since may be
 /// needed again: the next decision takes it up.
-pub(super) fn has_newcomers(draft: &Draft<'_>, ours: &[String]) -> bool {
+pub(super) fn has_newcomers<'a>(draft: &Draft<'_>, ours: impl IntoIterator<Item = &'a String>) -> bool {
     let Some(campaign) = after_given_up(&draft.state) else { return false };
     let known: BTreeSet<&String> = campaign.members.iter().collect();
-    ours.iter().any(|name| !known.contains(name) && lacks(draft, &campaign.run, name))
+    ours.into_iter().any(|name| !known.contains(name) && lacks(draft, &campaign.run, name))
 }
 
 /// True if a member has not got the accepted revision, as far as anybody knows. One that had it once keeps what was

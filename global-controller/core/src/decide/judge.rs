@@ -26,7 +26,7 @@ fn judge_members(draft: &mut Draft<'_>, which: Which) {
         |run: &&Run| run.strategy.failure_rules.mode == RollbackMode::Automatic || run.stage == Stage::Finishing;
     let Some(run) = draft.run(which).filter(|run| run.judges()).filter(automatic).cloned() else { return };
     let Some(tally) = draft.tally(which) else { return };
-    let (overdue, sick) = (tally.names(Place::Overdue), tally.names(Place::Sick));
+    let (overdue, sick) = (tally.roster.names(Place::Overdue), tally.roster.names(Place::Sick));
     let deadline = words::seconds(run.strategy.failure_rules.progress_deadline_seconds);
     for name in overdue {
         let member = said(draft, &run, &name);

@@ -35,7 +35,7 @@ fn give_back(draft: &mut Draft<'_>) {
     let mut from = 0;
     loop {
         let ways: &[Way] = if room > 0 { &[Way::Untold, Way::UntoldSilent] } else { &[Way::UntoldSilent] };
-        let Some((position, name)) = draft.returns().next_in(ways, from) else { return };
+        let Some((position, name)) = draft.returns().roster.next_in(ways, from) else { return };
         if !draft.may_change(&name) {
             return;
         }
@@ -59,7 +59,7 @@ fn end_rollback(draft: &mut Draft<'_>) {
     {
         return;
     }
-    let (overdue, owed) = (returns.names(Way::Overdue), returns.names(Way::Owed));
+    let (overdue, owed) = (returns.roster.names(Way::Overdue), returns.roster.names(Way::Owed));
     let returned = returns.count(Way::Returned);
     let now = draft.inputs.now;
     let Some(run) = draft.run_mut(Which::Latest) else { return };
@@ -95,7 +95,7 @@ fn owed_text(owed: &[String]) -> String {
 /// in quarantine, so their assignment is replaced by a return before it finds them.
 fn take_back_undelivered(draft: &mut Draft<'_>) {
     let Some(run) = draft.state.run().cloned() else { return };
-    let missing = draft.tally(Which::Latest).map(|tally| tally.names(Place::Missing)).unwrap_or_default();
+    let missing = draft.tally(Which::Latest).map(|tally| tally.roster.names(Place::Missing)).unwrap_or_default();
     let in_flux = |name: &&String| draft.state.stage_of(name).is_in_flux();
     for name in draft.state.begun().iter().filter(in_flux).cloned().collect::<Vec<_>>() {
         let silent = draft.inputs.is_silent(&name);

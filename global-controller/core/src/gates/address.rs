@@ -107,7 +107,6 @@ as_text!(Origin);
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::measure::{only, part_of, share};
 use super::{Answer, DropTest, Measurement, OpenGate, Requests, Rule, wilson};
-use crate::{Campaign, Inputs, MemberStage, Millis, Reachability, RolloutState};
+use crate::{Campaign, Inputs, MemberStage, Millis, RolloutState};
 
 /// Most members of a group: those next to the border between the two, in the order of the plan. More would make each
 /// look dearer, and the test hardly faster.
@@ -60,7 +60,7 @@ pub(super) fn groups(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Vec<GroupMember> {
-    let heard = |name: &&String| inputs.reachability(name) == Reachability::Reachable;
+    let heard = |name: &&String| inputs.is_heard(name);
     let of = |name: &str, group, since: Millis| GroupMember {
         name: name.to_owned(),
         group,

@@ -62,20 +62,11 @@ const OPERATORS: [(&str, Operator); 6] = [
 ];
 
 /// The error for a text that is no condition.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "\"{0}\" must be value, min, max, sum, avg or count, then <, <=, >, >=, == or !=, then a number, as in \"value < 0.25\"; join several with &&"
+)]
 pub struct ParseConditionError(String);
-
-impl fmt::Display for ParseConditionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "\"{}\" must be value, min, max, sum, avg or count, then <, <=, >, >=, == or !=, then a number, as in \"value < 0.25\"; join several with &&",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for ParseConditionError {}
 
 impl std::str::FromStr for Condition {
     type Err = ParseConditionError;
@@ -199,7 +190,6 @@ as_text!(Condition);
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{MetricRound, Percentage, Round, Verdict};
+use crds::{MetricRound, Round, Verdict};
 
 use super::{Answer, Ask, Rule, Sample, SampleKey};
 
@@ -55,10 +55,9 @@ pub fn round_of(taken: &[AnsweredAsk<'_>]) -> Option<Round> {
 
 /// A metric without values, but with what they must be.
 fn limits(rule: &Rule) -> MetricRound {
-    let share = |percentage: &Percentage| f64::from(percentage.millionths()) / 1e6;
     match rule {
         Rule::SuccessRate { minimum, .. } => {
-            MetricRound { is_share: true, at_least: Some(share(minimum)), ..MetricRound::default() }
+            MetricRound { is_share: true, at_least: Some(minimum.share()), ..MetricRound::default() }
         }
         // The limit moves with the control group.
         Rule::Drop { .. } => MetricRound { is_share: true, ..MetricRound::default() },
@@ -95,8 +94,6 @@ fn value(taken: &AnsweredAsk<'_>, sample: &Sample) -> Option<(f64, Option<f64>)>
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use crds::Revision;
 
     use super::super::{GateId, Measurement, Metric, Template, Whom};

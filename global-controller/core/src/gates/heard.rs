@@ -74,47 +74,35 @@ impl AlertRule {
     }
 }
 
-/// The alerts that fail the gate of a run on its way.
-pub(super) struct Alarm {
-    text: String,
-    members: BTreeSet<String>,
-}
-
-impl Alarm {
-    /// The alerts that fire of members since they were told to apply, or of the rollout since the run began; none if
-    /// none does. What fired before is not the run's doing, and may be what it is to repair (rule 29).
-    pub fn of(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let rule = run.gating.gate.as_ref().filter(|_| run.goes_forward())?.alerts.as_ref()?;
-        let told: BTreeMap<&str, Millis> = state
-            .begun()
-            .iter()
-            .filter(|name| state.stage_of(name).is_assigned())
-            .filter_map(|name| Some((name.as_str(), state.members.get(name)?.told_at)))
-            .collect();
-        let (mut texts, mut members) = (Vec::new(), BTreeSet::new());
-        let began = |alert: &&HeardAlert| alert.fires() && alert.starts_at >= run.started_at;
-        for alert in inputs.alerts.values().filter(began).filter(|alert| rule.matches(alert)) {
-            let since = |name: &String| told.get(name.as_str()).is_some_and(|told_at| alert.starts_at >= *told_at);
-            let member = alert.labels.get(&rule.cluster_label).filter(|name| since(name));
-            let ours = alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
-            match member {
-                Some(member) => {
-                    texts.push(format!("{} on {member}", alert.name()));
-                    members.insert(member.clone());
-                }
-                None if ours => texts.push(alert.name().to_owned()),
-                None => {}
+/// The failure of a run's gate by alerts: those that fire of members since they were told to apply, or of the rollout
+/// since the run began; none if none does. What fired before is not the run's doing, and may be what it is to repair
+/// (rule 29).
+pub(super) fn alarm(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Judgement> {
+    let rule = run.gating.gate.as_ref().filter(|_| run.goes_forward())?.alerts.as_ref()?;
+    let told: BTreeMap<&str, Millis> = state
+        .begun()
+        .iter()
+        .filter(|name| state.stage_of(name).is_assigned())
+        .filter_map(|name| Some((name.as_str(), state.members.get(name)?.told_at)))
+        .collect();
+    let (mut texts, mut members) = (Vec::new(), BTreeSet::new());
+    let began = |alert: &&HeardAlert| alert.fires() && alert.starts_at >= run.started_at;
+    for alert in inputs.alerts.values().filter(began).filter(|alert| rule.matches(alert)) {
+        let since = |name: &String| told.get(name.as_str()).is_some_and(|told_at| alert.starts_at >= *told_at);
+        let member = alert.labels.get(&rule.cluster_label).filter(|name| since(name));
+        let ours = alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
+        match member {
+            Some(member) => {
+                texts.push(format!("{} on {member}", alert.name()));
+                members.insert(member.clone());
             }
+            None if ours => texts.push(alert.name().to_owned()),
+            None => {}
         }
-        let noun = if texts.len() == 1 { "alert fires" } else { "alerts fire" };
-        let text = format!("{} {noun}: {}", texts.len(), words::list(&texts));
-        (!texts.is_empty()).then_some(Self { text, members })
     }
-
-    /// A failure, at whatever time.
-    pub fn judged(self) -> Judgement {
-        Judgement::failed(self.text, self.members, Basis::default())
-    }
+    let noun = if texts.len() == 1 { "alert fires" } else { "alerts fire" };
+    let text = format!("{} {noun}: {}", texts.len(), words::list(&texts));
+    (!texts.is_empty()).then(|| Judgement::failed(text, members, Basis::default()))
 }
 
 impl OpenGate<'_> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::{OnNoData, Verdict};
 
 use super::compare::{Comparison, Control, Limits};
-use super::heard::Alarm;
+use super::heard::alarm;
 use super::measure::NO_REQUESTS_FOUND;
 use super::series::{Series, unfound};
 use super::{Basis, OpenGate, Rule, Sample};
@@ -39,8 +39,8 @@ impl Judgement {
     /// The state of the gate of the present pause or soak; none where none is open.
     pub fn of(state: &RolloutState, inputs: &Inputs) -> Option<Self> {
         let run = state.run()?;
-        if let Some(alarm) = Alarm::of(run, state, inputs) {
-            return Some(alarm.judged());
+        if let Some(failure) = alarm(run, state, inputs) {
+            return Some(failure);
         }
         let judged = OpenGate::of(run).map(|open| Self::of_open(open, state, inputs));
         // In trouble that is everywhere nothing fails.

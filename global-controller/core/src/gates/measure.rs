@@ -76,7 +76,7 @@ fn success_rate(
         Ok(good) => good,
         Err(measured) => return measured,
     };
-    let least = f64::from(minimum.millionths()) / 1e6;
+    let least = minimum.share();
     let (low, high) = confidence.map_or((good / total, good / total), |one| wilson::interval(good, total, one));
     let verdict = match (low >= least, high < least) {
         (true, _) => Verdict::Pass,

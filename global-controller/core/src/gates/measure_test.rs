@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use crds::{Confidence, Verdict};
 
 use super::*;

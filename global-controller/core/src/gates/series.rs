@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::Payload;
 
 use super::{Metric, OpenGate, Rule, Sample, SampleKey, compare};
-use crate::{Inputs, MemberStage, Millis, Reachability, RolloutState, Run, words};
+use crate::{Inputs, MemberStage, Millis, RolloutState, Run, words};
 
 /// Characters of a query that a message repeats; `status.gate` has all of it.
 const MAX_QUERY_CHARS: usize = 300;
@@ -59,9 +59,7 @@ impl<'a> OpenGate<'a> {
     pub fn updated<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Millis> {
         let is_idle = |name: &String| state.members.get(name).is_some_and(|record| record.idle);
         let healthy = |name: &'s String| match state.stage_of(name) {
-            MemberStage::Healthy { since }
-                if inputs.reachability(name) == Reachability::Reachable && !is_idle(name) =>
-            {
+            MemberStage::Healthy { since } if inputs.is_heard(name) && !is_idle(name) => {
                 Some((name.as_str(), since.max(self.run.gating.troubled_until)))
             }
             _ => None,

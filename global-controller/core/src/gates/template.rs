@@ -48,27 +48,17 @@ enum Part {
 }
 
 /// The error for a text that is no template.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     /// An unknown placeholder.
+    #[error(
+        "{{{{{0}}}}} is no placeholder: must be {{{{cluster}}}}, {{{{namespace}}}}, {{{{workload}}}}, {{{{revision}}}}, {{{{labels.KEY}}}} or {{{{window}}}}"
+    )]
     Unknown(String),
     /// `{{` without `}}`.
+    #[error("{{{{ must be followed by }}}}")]
     Open,
 }
-
-impl fmt::Display for TemplateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown(name) => write!(
-                f,
-                "{{{{{name}}}}} is no placeholder: must be {{{{cluster}}}}, {{{{namespace}}}}, {{{{workload}}}}, {{{{revision}}}}, {{{{labels.KEY}}}} or {{{{window}}}}"
-            ),
-            Self::Open => f.write_str("{{ must be followed by }}"),
-        }
-    }
-}
-
-impl std::error::Error for TemplateError {}
 
 /// The values that placeholders stand for.
 #[derive(Clone, Copy, Debug)]
@@ -220,7 +210,6 @@ as_text!(Template);
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn fill(text: &str) -> String {

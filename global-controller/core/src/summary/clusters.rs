@@ -136,8 +136,8 @@ fn add_troubled(view: &View<'_>, list: &mut List) {
 
 fn add_silent(view: &View<'_>, list: &mut List) {
     let Some(tally) = view.picture.tally(Which::Latest) else { return };
-    let mut silent = tally.names(Place::SilentAssigned);
-    silent.extend(tally.names(Place::SilentUnassigned));
+    let mut silent = tally.roster.names(Place::SilentAssigned);
+    silent.extend(tally.roster.names(Place::SilentUnassigned));
     let borne = |run: &Run| run.stage == Stage::Succeeded || silent.len() <= run.limits.unreachable;
     if view.state().run().is_some_and(borne) {
         let owed: BTreeSet<&String> = view.owed().into_iter().collect();
@@ -150,7 +150,7 @@ fn add_silent(view: &View<'_>, list: &mut List) {
 fn add_unobserved(view: &View<'_>, list: &mut List) {
     // Those who catch up with what was accepted before are no matter of the latest run any more.
     let catches_up = |name: &String| view.state().catch_up.as_ref().is_some_and(|one| one.members.contains(name));
-    let all = |which, place| view.picture.tally(which).map(|tally| tally.names(place)).unwrap_or_default();
+    let all = |which, place| view.picture.tally(which).map(|tally| tally.roster.names(place)).unwrap_or_default();
     let waiting = |which| [Place::Unasked, Place::Unobserved].map(|place| all(which, place)).concat();
     let mut names = waiting(Which::Latest);
     names.retain(|name| !catches_up(name));

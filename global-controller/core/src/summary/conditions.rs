@@ -45,7 +45,7 @@ fn ready(view: &View<'_>) -> ConditionFact {
     }
     let names = |places: &[Place]| -> Vec<String> {
         let tally = view.picture.tally(Which::Latest).into_iter();
-        tally.flat_map(|tally| places.iter().flat_map(|place| tally.names(*place))).collect()
+        tally.flat_map(|tally| places.iter().flat_map(|place| tally.roster.names(*place))).collect()
     };
     let failed = view.given_back();
     let healthy = view.state().planned().len() - failed.len();

@@ -21,8 +21,7 @@ pub(super) fn check(analysis: &crds::Analysis, problems: &mut Problems) -> Analy
     let crds::Analysis { prometheus, success_rate, compare, metrics, alerts, .. } = analysis;
     let (source, address) =
         prometheus.as_ref().map_or((None, None), |prometheus| check_prometheus(prometheus, problems));
-    let count = metrics.len();
-    problems.require(count <= MAX_METRICS, "spec.analysis.metrics", &count.to_string(), "must be at most 16 metrics");
+    problems.count("spec.analysis.metrics", metrics.len(), 0..=MAX_METRICS, "must be at most 16 metrics");
     let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP]);
     let mut parsed = Vec::new();
     for (index, metric) in metrics.iter().enumerate() {
@@ -113,9 +112,7 @@ fn check_metric(field: &str, metric: &crds::Metric, problems: &mut Problems) -> 
 fn check_alerts(alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule {
     let crds::AlertGate { labels, cluster_label, watchdog } = alerts;
     let field = |name: &str| format!("spec.analysis.alerts.{name}");
-    let count = labels.len();
-    let message = "must be 1 to 16 labels";
-    problems.require((1..=MAX_MATCH_LABELS).contains(&count), &field("match"), &count.to_string(), message);
+    problems.count(&field("match"), labels.len(), 1..=MAX_MATCH_LABELS, "must be 1 to 16 labels");
     for (name, value) in labels {
         let length = value.len();
         problems.require((1..=256).contains(&length), &field("match"), name, "must have a value of 1 to 256 bytes");

@@ -36,8 +36,7 @@ const BOUND: &str = "pv.kubernetes.io/bind-completed";
 const FIELD: &str = "spec.manifests";
 
 pub(super) fn check(manifests: &[Manifest], problems: &mut Problems) {
-    let count = manifests.len();
-    problems.require(count <= MAX_OBJECTS, FIELD, &count.to_string(), "must have at most 100 objects");
+    problems.count(FIELD, manifests.len(), 0..=MAX_OBJECTS, "must have at most 100 objects");
     check_size(FIELD, manifests, problems);
     let mut known = BTreeSet::new();
     for (index, manifest) in manifests.iter().enumerate() {

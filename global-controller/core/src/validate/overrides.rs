@@ -20,12 +20,7 @@ const MAX_BYTES: usize = 8 * 1024;
 pub(super) fn check(spec: &ClusterScopeRolloutSpec, problems: &mut Problems) {
     let field = "spec.overrides";
     let overrides = &spec.overrides;
-    problems.require(
-        overrides.len() <= MAX_OVERRIDES,
-        field,
-        &overrides.len().to_string(),
-        "must have at most 32 entries",
-    );
+    problems.count(field, overrides.len(), 0..=MAX_OVERRIDES, "must have at most 32 entries");
     // Plain data: there is nothing in it that can't be written as JSON.
     let bytes = serde_json::to_string(overrides).map_or(0, |json| json.len());
     problems.require(
@@ -65,12 +60,7 @@ fn check_override_images(
 /// Checks a patch, which must apply before anybody is touched. Each is tried by itself: of several for one object only
 /// one counts.
 fn check_patch(field: &str, one: &Override, target: &PatchTarget, manifests: &[Manifest], problems: &mut Problems) {
-    problems.require(
-        one.json_patch.len() <= MAX_OPERATIONS,
-        field,
-        &one.json_patch.len().to_string(),
-        "must have 1 to 32 operations",
-    );
+    problems.count(field, one.json_patch.len(), 0..=MAX_OPERATIONS, "must have 1 to 32 operations");
     for (index, operation) in one.json_patch.iter().enumerate() {
         let wanted = matches!(operation.op, PatchOp::Add | PatchOp::Replace | PatchOp::Test);
         problems.require(

@@ -66,6 +66,8 @@ fn check_fields(workload: &Workload, problems: &mut Problems) {
         let forbidden = "must not be of apiVersion, kind or status, and of metadata only a single label or annotation";
         problems.require(is_allowed(&steps), &path, &one.path, forbidden);
         problems.require(!one.value.is_null(), &format!("{field}[{index}].value"), "null", "must be a value");
+        let fits = one.value.is_object() || !matches!(steps.last(), Some(PathStep::Element(..)));
+        problems.require(fits, &path, &one.path, "must go on to a field of the list's element, as the value is no map");
         let levels = depth(&one.value);
         problems.require(levels <= MAX_DEPTH, &path, &format!("{levels} levels"), "must have at most 64 levels");
         let within = all.iter().filter(|(_, other)| steps.starts_with(other) || other.starts_with(&steps)).count();

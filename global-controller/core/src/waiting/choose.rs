@@ -98,7 +98,9 @@ fn rollback(picture: &Picture<'_>, rollout: Option<&Rollout>) -> Option<WaitingO
     if wanted.is_some_and(|wanted| wanted.revision != run.revision) {
         return Some(WaitingOn::RollbackFirst { returned, touched });
     }
-    Some(WaitingOn::Rollback { members: on_their_way_back(picture), because: run.refusal_worded(), returned, touched })
+    let on_their_way = picture.returns().count(Way::Returning) + picture.returns().count(Way::Overdue);
+    let members = picture.as_planned(on_their_way, || on_their_way_back(picture));
+    Some(WaitingOn::Rollback { members, because: run.refusal_worded(), returned, touched })
 }
 
 fn on_their_way_back(picture: &Picture<'_>) -> ShortList<MemberTrouble> {
@@ -383,7 +385,9 @@ fn under_way(picture: &Picture<'_>, run: &Run, catches_up: bool) -> Option<Waiti
         return Some(WaitingOn::HubSilent);
     }
     let of = |place| some(picture.troubles(Which::Latest, place));
-    if let Some(members) = of(Place::Applying) {
+    let applying =
+        picture.as_planned(picture.count(Place::Applying), || picture.troubles(Which::Latest, Place::Applying));
+    if let Some(members) = some(applying) {
         return Some(not_healthy_yet(picture, run, members));
     }
     if let Some(members) = of(Place::Returning) {
@@ -404,7 +408,7 @@ fn under_way(picture: &Picture<'_>, run: &Run, catches_up: bool) -> Option<Waiti
     if let Some(wait) = no_room(picture, run) {
         return Some(wait);
     }
-    let named = |place| some(picture.names(Which::Latest, place));
+    let named = |place| some(picture.as_planned(picture.count(place), || picture.names(Which::Latest, place)));
     if let Some(members) = named(Place::Unobserved).or_else(|| named(Place::Unasked)) {
         return Some(WaitingOn::Observation { members });
     }

@@ -43,11 +43,6 @@ fn succeeded_but_one() -> World {
     world
 }
 
-fn degraded(world: &World) -> String {
-    let conditions = world.summary().conditions;
-    conditions.into_iter().find(|one| one.kind == "Degraded").map(|one| one.reason).unwrap()
-}
-
 #[test]
 fn semantics_44_abort_takes_the_whole_fleet_back_and_quarantines_the_revision() {
     let mut world = one_updated(None);
@@ -59,11 +54,11 @@ fn semantics_44_abort_takes_the_whole_fleet_back_and_quarantines_the_revision() 
             "Return m01: run 1 v1, previous v1",
         ]
     );
-    assert_eq!((world.phase(), degraded(&world).as_str()), (Phase::RollingBack, "RollingBack"));
+    assert_eq!((world.phase(), world.condition("Degraded").reason.as_str()), (Phase::RollingBack, "RollingBack"));
     assert!(world.outcome_of(&abort).starts_with("Applied: every touched member returns"));
     world.finish();
     assert_eq!(
-        (world.phase(), world.reason(), degraded(&world).as_str()),
+        (world.phase(), world.reason(), world.condition("Degraded").reason.as_str()),
         (Phase::RolledBack, "Quarantined", "Aborted")
     );
     for (member, tag) in [("m01", "v1"), ("m02", "v1-hotfix"), ("m03", "v0")] {
@@ -86,9 +81,7 @@ fn semantics_44_an_action_that_names_another_rollout_than_its_uid_is_refused() {
         let mut world = one_updated(None);
         if lost {
             // Then the run's object is unknown.
-            world.lose_store();
-            world.upload_all();
-            world.rest();
+            world.lose_and_adopt();
         }
         for action in [ActionKind::Resume, ActionKind::Abort] {
             let forged = world.act_with(action, |spec| "another".clone_into(&mut spec.rollout.name));
@@ -126,9 +119,7 @@ fn semantics_44_abort_of_a_run_that_only_finishes_takes_the_healthy_back_too() {
         spec.max_concurrency = Some("3".to_owned());
     });
     let mut world = World::fleet(3, spec);
-    world.decide();
-    world.all_answer(&["m01", "m02", "m03"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m01", "m02", "m03"]);
     world.answer("m01", Outcome::Healthy);
     world.decide();
     world.advance(20);
@@ -303,7 +294,7 @@ fn semantics_33_tolerated_failures_get_the_revision_again_by_retry() {
     assert_eq!(world.summary().status.counts.failed, 0);
     world.finish();
     assert_eq!(world.agents["m02"].runs, Some(images("v2")));
-    assert_eq!((world.phase(), degraded(&world).as_str()), (Phase::Succeeded, "NotDegraded"));
+    assert_eq!((world.phase(), world.condition("Degraded").reason.as_str()), (Phase::Succeeded, "NotDegraded"));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crds::{ActionKind, GateMode, Outcome, Phase, Verdict};
-use rollout_core::{HeardAlert, MemberStage, alerts};
+use crds::{ActionKind, GateMode, Phase, Verdict};
+use rollout_core::{HeardAlert, MemberStage};
 
 use crate::world::World;
 use crate::world::measures::{canaries, configured, unconfigured};
@@ -46,7 +46,8 @@ fn semantics_29_an_alert_that_fires_on_an_updated_member_takes_the_fleet_back() 
     for member in ["m1", "m2"] {
         assert!(matches!(world.state.stage_of(member), MemberStage::Returned { .. }), "{member}");
     }
-    let firing: Vec<_> = alerts(&world.state, &world.inputs())
+    let firing: Vec<_> = world
+        .alerts()
         .iter()
         .filter(|alert| alert.until.is_none())
         .map(|alert| alert.labels["alertname"].clone())
@@ -57,9 +58,7 @@ fn semantics_29_an_alert_that_fires_on_an_updated_member_takes_the_fleet_back() 
 #[test]
 fn semantics_29_an_alert_fails_the_gate_at_any_time_of_the_run() {
     let mut world = world("{match: {severity: critical}}");
-    world.decide();
-    world.all_answer(&["m1", "m2"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.fires("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 0);
     let lines = world.decide();
     assert!(lines.iter().any(|line| line.contains("RollbackStarted")), "{lines:?}");
@@ -116,9 +115,7 @@ fn semantics_32_with_mode_manual_nothing_goes_forward_while_it_fires() {
         spec.rollback = Some("{mode: Manual}".to_owned());
         spec.max_concurrency = Some("1".to_owned());
     });
-    world.decide();
-    world.all_answer(&["m1", "m2"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.fires("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 0);
     world.rest();
     assert_eq!((world.reason(), world.applied().len()), ("GateFailed", 1));

@@ -1,16 +1,12 @@
 //! The alerts for people: which facts, under which labels, since when and until when.
 
-use crds::{ActionKind, Outcome, Phase};
-use rollout_core::{Alert, AlertKind, Reachability, alerts};
+use crds::{ActionKind, Phase};
+use rollout_core::{Alert, AlertKind, Reachability};
 
-use crate::world::measures::{configured, of_thousand};
+use crate::world::measures::{canaries, configured, of_thousand};
 use crate::world::{Spec, World};
 
 impl World {
-    fn alerts(&self) -> Vec<Alert> {
-        alerts(&self.state, &self.inputs())
-    }
-
     /// Names of those that last, with what tells them from others of the name.
     fn firing(&self) -> Vec<String> {
         self.alerts().iter().filter(|alert| alert.until.is_none()).map(|alert| self.named(short(alert))).collect()
@@ -18,10 +14,6 @@ impl World {
 
     fn ended(&self) -> Vec<String> {
         self.alerts().iter().filter(|alert| alert.until.is_some()).map(|alert| self.named(short(alert))).collect()
-    }
-
-    fn alert(&self, kind: AlertKind) -> Alert {
-        self.alerts().into_iter().find(|alert| alert.kind == kind).unwrap()
     }
 }
 
@@ -33,12 +25,8 @@ fn short(alert: &Alert) -> String {
 
 /// Two canaries of four with a pause of a minute, measured each ten seconds. Of m2 Prometheus says that it fails.
 fn bad(analysis: &str) -> World {
-    let mut world = World::of(&["m1", "m2", "m3", "m4"], "[{setWeight: 50, pause: 60}]");
-    world.edit(|spec| {
-        spec.max_concurrency = Some("4".to_owned());
-        spec.analysis = Some(analysis.to_owned());
-    });
-    world.gates = configured();
+    let mut world = canaries(60, analysis);
+    world.edit(|spec| spec.soak_seconds = None);
     world.pass(15);
     assert_eq!(world.firing(), [""; 0], "a pause is nothing to alert of");
     world.says("success-rate", Some("m2"), of_thousand(994.0));
@@ -136,7 +124,6 @@ fn semantics_26_a_hold_is_named_for_its_reason_and_over_when_the_reason_is() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     world.edit(|spec| spec.analysis = Some("{interval: 10}".to_owned()));
     world.gates = configured();
-    world.says("success-rate", Some("m1"), of_thousand(10.0));
     let few = vec![rollout_core::Answer::Values(vec![10.0]), rollout_core::Answer::Values(vec![10.0])];
     world.says("success-rate", Some("m1"), few);
     world.pass(60);
@@ -179,9 +166,7 @@ fn semantics_37_more_silent_members_than_may_be_are_one_alert_that_names_them() 
     let spec = Spec::selecting("[{setWeight: 100, pause: 60}]")
         .with(|spec| (spec.max_concurrency, spec.max_unreachable) = (Some("4".to_owned()), Some("1".to_owned())));
     let mut world = World::fleet(4, spec);
-    world.decide();
-    world.all_answer(&["m01", "m02", "m03", "m04"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m01", "m02", "m03", "m04"]);
     world.silence("m01");
     world.decide();
     assert_eq!(world.firing(), [""; 0], "one may be silent");

@@ -27,9 +27,8 @@ fn semantics_09_after_the_pause_a_step_waits_for_approval_and_says_the_command()
     let message = "1 member healthy; step 1 of 2 goes on when a person approves it: kubectl clusterrollout approve checkout --step 1";
     assert_eq!(world.decide(), [format!("Normal ApprovalRequired: {message}")]);
     assert_eq!((world.reason(), world.message().as_str(), world.phase()), ("Approval", message, Phase::Holding));
-    let summary = world.summary();
-    assert_eq!(summary.status.approval, Some(crds::Approval::Required));
-    let stalled = summary.conditions.iter().find(|condition| condition.kind == "Stalled").unwrap();
+    assert_eq!(world.summary().status.approval, Some(crds::Approval::Required));
+    let stalled = world.condition("Stalled");
     assert_eq!(stalled.status, Some(false), "waiting for a person is no fault");
     world.advance(86_400);
     assert_eq!(world.decide(), [""; 0], "no time passes for it");
@@ -164,8 +163,7 @@ fn semantics_09_a_new_payload_wants_a_new_approval() {
 
 #[test]
 fn semantics_01_approval_that_is_added_or_taken_away_applies_to_the_running_step() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.edit(|spec| STEPS.clone_into(&mut spec.steps));
     world.advance(60);
     world.rest();

@@ -4,8 +4,9 @@
 use crds::{ActionKind, Outcome, Phase};
 use rollout_core::{MemberStage, Stage};
 
+use crate::validation::wrong;
+use crate::world::World;
 use crate::world::measures::{background, canaries, configured, key, of_thousand, one, silence};
-use crate::world::{Spec, World};
 
 /// Four members, updated one after the other, in one wave without a pause; a measurement each ten seconds.
 fn world(analysis: &str) -> World {
@@ -209,9 +210,7 @@ fn what_is_measured_once_for_all_does_not_wait_for_the_last_member() {
     let mut world = world(
         "{interval: 10, background: true, metrics: [{name: queue, query: 'max(queue[{{window}}])', condition: value < 1}]}",
     );
-    world.decide();
-    world.all_answer(&["m1", "m2", "m3", "m4"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1", "m2", "m3", "m4"]);
     for member in ["m1", "m2", "m3"] {
         world.answer(member, Outcome::Healthy);
         world.decide();
@@ -263,7 +262,5 @@ fn trouble_that_is_everywhere_fails_nothing_and_begins_the_background_anew() {
 #[test]
 fn a_background_in_which_nothing_would_be_measured_is_refused() {
     let analysis = "{background: true, compare: {with: NotYetUpdated, maxDrop: '0.3%'}}";
-    let spec = Spec::new(&["m1"], "[{setWeight: 100}]").with(|spec| spec.analysis = Some(analysis.to_owned()));
-    let [problem] = spec.validate().unwrap_err().try_into().unwrap();
-    assert_eq!(problem.field, "spec.analysis.background");
+    assert_eq!(wrong(|spec| spec.analysis = Some(analysis.to_owned())), ["spec.analysis.background"]);
 }

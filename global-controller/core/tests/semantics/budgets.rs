@@ -13,12 +13,7 @@ fn fleet(count: usize, edit: impl FnOnce(&mut Spec)) -> World {
         edit(spec);
     });
     let mut world = World::fleet(count, spec);
-    world.decide();
-    let members: Vec<String> = world.members.keys().cloned().collect();
-    for member in members {
-        world.answer(&member, Outcome::Observed);
-    }
-    world.decide();
+    world.tell_to_apply(&world.member_names());
     world
 }
 

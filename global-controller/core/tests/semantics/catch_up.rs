@@ -261,7 +261,7 @@ fn semantics_02_and_35_a_label_that_changed_since_is_no_need_to_catch_up() {
     let other = "[{clusterSelector: {matchLabels: {region: east}}, images: {app: 'shop:v3-east'}}]";
     world.edit(|spec| (spec.image, spec.overrides) = (Some("v3".to_owned()), Some(other.to_owned())));
     world.finish();
-    world.members.get_mut("m01").unwrap().labels.insert("region".to_owned(), "east".to_owned());
+    world.label("m01", "region", "east");
     world.edit(|spec| spec.image = Some("bad2".to_owned()));
     world.finish();
     assert_eq!((world.phase(), world.agents["m01"].runs.clone()), (Phase::RolledBack, Some(images("v3"))));

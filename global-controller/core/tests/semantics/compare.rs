@@ -3,8 +3,8 @@
 use crds::{Phase, Verdict};
 use rollout_core::{Answer, MemberStage, Reachability};
 
-use crate::world::World;
 use crate::world::measures::{canaries, configured, key};
+use crate::world::{World, events};
 
 const DROP: &str = "success-rate-drop";
 const UPDATED: [&str; 2] = ["m1", "m2"];
@@ -21,10 +21,6 @@ fn world(analysis: &str) -> World {
 
 fn compared() -> World {
     world("{interval: 10, compare: {with: NotYetUpdated, maxDrop: '0.3%'}}")
-}
-
-fn events(lines: &[String], reason: &str) -> Vec<String> {
-    lines.iter().filter(|line| line.contains(&format!(" {reason}: "))).cloned().collect()
 }
 
 fn found(world: &World) -> &str {
@@ -56,7 +52,7 @@ fn a_revision_that_makes_things_worse_goes_back_although_it_is_above_the_minimum
         "{started}"
     );
     assert_eq!((world.phase(), world.reason()), (Phase::RolledBack, "Quarantined"));
-    let degraded = &world.summary().conditions[4];
+    let degraded = world.condition("Degraded");
     assert!(degraded.message.contains(words), "{degraded:?}");
 }
 
@@ -80,9 +76,8 @@ fn when_all_members_degrade_at_once_the_run_holds_and_goes_on_by_itself() {
         message.contains("are in trouble as well as updated ones") && message.contains("where not updated yet"),
         "{message}"
     );
-    let summary = world.summary();
-    assert_eq!(summary.status.gate.unwrap().verdict, Some(Verdict::Inconclusive));
-    let stalled = summary.conditions.iter().find(|condition| condition.kind == "Stalled").unwrap();
+    assert_eq!(world.summary().status.gate.unwrap().verdict, Some(Verdict::Inconclusive));
+    let stalled = world.condition("Stalled");
     assert_eq!((stalled.status, stalled.reason.as_str()), (Some(true), "GlobalTrouble"));
     lines.extend(world.pass(600));
     assert_eq!(world.phase(), Phase::Holding, "it waits as long as it lasts");

@@ -50,19 +50,12 @@ fn semantics_12_the_limit_never_falls_within_a_run() {
 #[test]
 fn semantics_12_a_changed_max_concurrency_applies_at_once() {
     let mut world = fleet(10, Some("1"), "[{setWeight: 100}]");
-    world.decide();
-    let members: Vec<String> = world.members.keys().cloned().collect();
-    for member in &members {
-        world.answer(member, Outcome::Observed);
-    }
-    assert_eq!(world.assigned().len(), 1);
+    assert_eq!(world.tell_to_apply(&world.member_names()).len(), 1);
     world.edit(|spec| spec.max_concurrency = Some("'40%'".to_owned()));
     assert_eq!(world.assigned().len(), 3, "up to 4 of 10");
     world.edit(|spec| spec.max_concurrency = Some("2".to_owned()));
     assert_eq!(world.assigned(), [""; 0]);
-    for member in ["m01", "m02"] {
-        world.answer(member, Outcome::Healthy);
-    }
+    world.all_answer(&["m01", "m02"], Outcome::Healthy);
     assert_eq!(world.assigned(), [""; 0], "two are still in flux");
     world.answer("m03", Outcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m05: run 1 v2 over v1, previous v1"]);
@@ -85,18 +78,13 @@ fn semantics_12_members_are_told_in_order_as_others_become_healthy() {
 
 #[test]
 fn semantics_12_a_member_in_flux_of_a_superseded_run_does_not_keep_the_fix_from_going_out() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.advance(60);
-    world.decide();
-    world.answer("m2", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m2"]);
     world.answer_saying("m2", Outcome::Progressing, "crash loop");
     world.decide();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v2, previous v1"], "m2 hangs in a later wave");
+    assert_eq!(world.tell_to_apply(&["m1"]), ["Apply m1: run 2 v3 over v2, previous v1"], "m2 hangs in a later wave");
 }
 
 #[test]

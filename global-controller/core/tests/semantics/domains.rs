@@ -15,8 +15,7 @@ fn fleet(rollout_order: &str, steps: &str, members: &[&str]) -> World {
         world.join(name, "prod");
         for key in ["priority", "region"] {
             if let Some(value) = parts.next().filter(|value| !value.is_empty()) {
-                let labels = &mut world.members.get_mut(name).unwrap().labels;
-                labels.insert(key.to_owned(), value.to_owned());
+                world.label(name, key, value);
             }
         }
     }

@@ -50,7 +50,7 @@ fn stage(world: &World, member: &str) -> MemberStage {
 }
 
 fn condition(world: &World, kind: &str) -> (Option<bool>, String) {
-    let found = world.summary().conditions.into_iter().find(|condition| condition.kind == kind).unwrap();
+    let found = world.condition(kind);
     (found.status, found.reason)
 }
 
@@ -270,6 +270,7 @@ fn semantics_22_more_members_than_one_decision_changes_are_told_one_decision_aft
     world.edit(|spec| spec.enforce = false);
     let assignments: Vec<usize> = (0..4).map(|_| world.assigned().len()).collect();
     assert_eq!(assignments, [30, 30, 5, 0]);
+    assert!(world.decider_remembers(), "or each of these decisions, and each answer, costs a look at the whole fleet");
     let told: BTreeSet<_> = reported(&world).into_iter().collect();
     assert_eq!(told.len(), 65);
 }
@@ -277,9 +278,7 @@ fn semantics_22_more_members_than_one_decision_changes_are_told_one_decision_aft
 #[test]
 fn semantics_22_a_contended_member_fails_at_once_and_its_return_is_an_order_of_its_own() {
     let mut world = world(|_| ());
-    world.decide();
-    world.obey_all();
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.obey("m2");
     let said = "argocd has set other images 3 times within 60 minutes, the last time app to shop:v1 instead of shop:v2";
     world.answer_saying("m1", Outcome::Contended, said);
@@ -337,9 +336,7 @@ fn semantics_22_with_min_ready_seconds_a_contended_member_does_not_become_health
         spec.min_ready_seconds = Some(10);
         spec.rollback = Some("{mode: Manual}".to_owned());
     });
-    world.decide();
-    world.obey_all();
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.obey_all();
     world.decide();
     assert!(world.state.members["m1"].ready_since.is_some());
@@ -352,9 +349,7 @@ fn semantics_22_with_min_ready_seconds_a_contended_member_does_not_become_health
 #[test]
 fn semantics_22_and_32_with_manual_a_contended_member_holds_the_run_until_it_is_retried() {
     let mut world = world(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
-    world.decide();
-    world.obey_all();
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.obey("m2");
     world.answer_saying("m1", Outcome::Contended, "argocd");
     world.decide();
@@ -423,9 +418,7 @@ fn semantics_22_and_42_a_lost_store_learns_who_has_arrived_from_orders_by_which_
         meddle(&mut world, "m1");
         world.rest();
         let before = world.summary().status;
-        world.lose_store();
-        world.upload_all();
-        world.rest();
+        world.lose_and_adopt();
         // Longer than any deadline: it neither fails nor goes back.
         world.advance(100_000);
         world.finish();
@@ -474,9 +467,7 @@ fn semantics_22_where_git_says_something_else_the_run_holds_before_anybody_is_ch
 #[test]
 fn semantics_22_a_member_that_git_has_set_back_has_not_failed_and_has_its_whole_time_when_git_lets_go() {
     let mut world = world(|_| ());
-    world.decide();
-    world.obey_all();
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.obey("m2");
     world.advance(20);
     world.answer_saying("m1", Outcome::OwnedByGit, GIT);
@@ -497,9 +488,7 @@ fn semantics_22_a_member_that_git_has_set_back_has_not_failed_and_has_its_whole_
 #[test]
 fn semantics_22_a_person_has_what_git_has_set_back_tried_again() {
     let mut world = world(|_| ());
-    world.decide();
-    world.obey_all();
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.answer_saying("m1", Outcome::OwnedByGit, GIT);
     world.decide();
     let message = world.summary().status.waiting_on.unwrap().message;

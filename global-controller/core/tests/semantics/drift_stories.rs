@@ -7,6 +7,7 @@ use proptest::test_runner::RngSeed;
 use rollout_core::{MemberStage, Reachability, Stage};
 
 use crate::drift::meddle;
+use crate::world::stories::name;
 use crate::world::{Spec, World};
 
 /// Something that has to do with drift; members by number.
@@ -50,7 +51,6 @@ fn happening() -> impl Strategy<Value = Happening> {
 }
 
 fn happen(world: &mut World, happening: Happening) {
-    let name = |number: usize| format!("m{number:02}");
     match happening {
         Happening::ObeyAll => drop(world.obey_all()),
         Happening::Obey(member) => drop(world.obey(&name(member))),
@@ -67,10 +67,7 @@ fn happen(world: &mut World, happening: Happening) {
             world.set_reachability(&name(member), reach);
             world.upload_all();
         }
-        Happening::Relabel(member, prod) => {
-            let facts = world.members.get_mut(&name(member)).unwrap();
-            facts.labels.insert("env".to_owned(), if prod { "prod" } else { "test" }.to_owned());
-        }
+        Happening::Relabel(member, prod) => world.label(&name(member), "env", if prod { "prod" } else { "test" }),
         Happening::Act(action) => {
             if world.state.run().is_some() {
                 world.publish_outcomes();
@@ -138,7 +135,7 @@ proptest! {
             }
             check_orders(&world);
         }
-        for member in world.members.keys().cloned().collect::<Vec<_>>() {
+        for member in world.member_names() {
             world.join(&member, "prod");
         }
         world.edit(|spec| (spec.image, spec.rollback) = (Some("v9".to_owned()), None));

@@ -87,6 +87,6 @@ fn semantics_28_a_member_is_watched_after_the_success() {
     world.answer_saying("m01", Outcome::Progressing, "crash loop");
     assert_eq!(world.decide(), ["Warning MemberUnhealthy: m01 is no longer healthy: Progressing: crash loop"]);
     assert_eq!(world.summary().status.phase, Some(Phase::Succeeded));
-    let ready = world.summary().conditions.remove(1);
+    let ready = world.condition("Ready");
     assert_eq!((ready.status, ready.reason.as_str()), (Some(false), "MemberUnhealthy"));
 }

@@ -12,22 +12,12 @@ fn fleet(count: usize, max_failures: &str) -> World {
         spec.max_failures = Some(max_failures.to_owned());
     });
     let mut world = World::fleet(count, spec);
-    world.decide();
-    let members: Vec<String> = world.members.keys().cloned().collect();
-    for member in members {
-        world.answer(&member, Outcome::Observed);
-    }
-    assert_eq!(world.assigned().len(), 2);
+    assert_eq!(world.tell_to_apply(&world.member_names()).len(), 2);
     world
 }
 
 fn failure_limit(world: &World) -> usize {
     world.state.run().map_or(0, |run| run.limits.failures)
-}
-
-fn clusters(world: &World) -> Vec<String> {
-    let text = |cluster: crds::ClusterStatus| format!("{} {}: {}", cluster.name, cluster.state, cluster.message);
-    world.summary().status.clusters.into_iter().map(text).collect()
 }
 
 #[test]
@@ -88,12 +78,12 @@ fn semantics_28_a_member_past_its_deadline_fails_and_returns_at_once_to_its_own_
     );
     let counts = world.summary().status.counts;
     assert_eq!((counts.healthy, counts.in_flux, counts.returning, counts.failed), (1, 2, 1, 1));
-    assert_eq!(clusters(&world)[0], "m01 Returning: told, but its agent has not answered yet");
+    assert_eq!(world.clusters()[0], "m01 Returning: told, but its agent has not answered yet");
     world.obey("m01");
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.agents["m01"].runs, Some(crate::world::images("v1")));
     assert_eq!(world.summary().status.counts.returned, 1);
-    assert_eq!(clusters(&world).last().unwrap(), "m01 Returned: runs again what it ran before: app=shop:v1");
+    assert_eq!(world.clusters().last().unwrap(), "m01 Returned: runs again what it ran before: app=shop:v1");
 }
 
 #[test]
@@ -102,9 +92,7 @@ fn semantics_28_a_return_carries_the_previous_images_of_the_containers_that_were
     let agent = world.agents.get_mut("m1").unwrap();
     agent.runs.as_mut().unwrap().insert("proxy".to_owned(), "proxy:v7".to_owned());
     world.edit(|spec| spec.deadline_seconds = Some(30));
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1"]);
     world.advance(30);
     world.decide();
     let spec = serde_json::to_value(&world.assignments["m1"].spec).unwrap();

@@ -21,6 +21,12 @@ fn fleet(members: usize, workload: &str) -> World {
     World::fleet(members, spec)
 }
 
+/// All that is wrong with this workload, as text.
+fn wrong(workload: &str) -> String {
+    let problems = fleet(1, workload).rollout().err().cloned().unwrap_or_default();
+    problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
 fn assigned<'a>(world: &'a World, member: &str) -> &'a AssignedManifests {
     world.assignments[member].spec.manifests.as_ref().unwrap()
 }
@@ -78,10 +84,6 @@ fn semantics_50_the_hubs_own_agent_speaks_for_members_whose_objects_are_there() 
 
 #[test]
 fn semantics_50_an_object_for_each_member_has_the_members_name() {
-    let wrong = |workload: &str| {
-        let problems = fleet(1, workload).rollout().err().cloned().unwrap_or_default();
-        problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
-    };
     let named = |name: &str| revision("v2").replace("name: checkout", name);
     assert_eq!(wrong(&named("name: '{{cluster}}.checkout', location: Hub")), "");
     for name in ["name: checkout, location: Hub", "name: 'checkout-{{cluster}}'"] {
@@ -108,10 +110,6 @@ fn semantics_02_images_of_other_kinds_have_overrides_too() {
 
 #[test]
 fn semantics_45_fields_are_checked_one_by_one() {
-    let wrong = |workload: &str| {
-        let problems = fleet(1, workload).rollout().err().cloned().unwrap_or_default();
-        problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
-    };
     let set = |path: &str| format!("{{{APPLICATION}, set: [{{path: '{path}', value: x}}]}}");
     for sound in
         ["spec.source.targetRevision", "data.a", r#"metadata.annotations["example.com/team"]"#, "metadata.labels.team"]
@@ -120,6 +118,7 @@ fn semantics_45_fields_are_checked_one_by_one() {
     }
     for (path, expected) in [
         ("spec..a", "must be as in"),
+        ("spec.containers[name=app]", "must go on to a field"),
         ("status.a", "must not be of apiVersion"),
         ("kind", "must not be of apiVersion"),
         ("metadata.name", "must not be of apiVersion"),

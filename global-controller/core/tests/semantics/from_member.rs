@@ -3,8 +3,9 @@
 use crds::{GateMode, Phase};
 use rollout_core::{Answer, Whom};
 
+use crate::validation::wrong;
+use crate::world::World;
 use crate::world::measures::{canaries, configured, key, of_thousand, one, unconfigured};
-use crate::world::{Spec, World};
 
 const RATE: &str = "{from: Member, interval: 10, successRate: {good: 'good[{{window}}]', total: 'total[{{window}}]'}}";
 
@@ -87,8 +88,6 @@ fn what_a_members_own_prometheus_cannot_be_asked_is_refused() {
             "spec.analysis.compare",
         ),
     ] {
-        let spec = Spec::new(&["m1"], "[{setWeight: 100}]").with(|spec| spec.analysis = Some(analysis.to_owned()));
-        let problems: Vec<String> = spec.validate().unwrap_err().iter().map(|one| one.field.clone()).collect();
-        assert_eq!(problems, [field], "{analysis}");
+        assert_eq!(wrong(|spec| spec.analysis = Some(analysis.to_owned())), [field], "{analysis}");
     }
 }

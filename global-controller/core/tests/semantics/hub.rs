@@ -20,9 +20,7 @@ fn semantics_40_no_run_starts_while_the_hub_is_silent() {
 #[test]
 fn semantics_40_no_forward_assignment_goes_out_and_reports_are_taken_up() {
     let mut world = World::fleet(2, Spec::selecting("[{setWeight: 100, pause: 60}]"));
-    world.decide();
-    world.all_answer(&["m01", "m02"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m01", "m02"]);
     world.hub_fresh = false;
     world.answer("m01", Outcome::Healthy);
     assert_eq!(
@@ -36,8 +34,7 @@ fn semantics_40_no_forward_assignment_goes_out_and_reports_are_taken_up() {
 
 #[test]
 fn semantics_40_no_step_ends_while_the_hub_is_silent_though_its_pause_does() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.hub_fresh = false;
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.reason(), "Pause", "which would not go on yet anyway");

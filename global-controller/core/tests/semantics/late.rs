@@ -41,6 +41,23 @@ fn late_failures(world: &World) -> usize {
 }
 
 #[test]
+fn semantics_35_a_newcomer_that_is_back_only_after_the_end_of_the_rollback_gets_it_by_that_report() {
+    let mut world = World::fleet(4, Spec::selecting("[{setWeight: 10}]").with(|spec| spec.deadline_seconds = Some(30)));
+    world.finish();
+    world.join("m00", "prod");
+    world.edit(|spec| spec.image = Some("bad".to_owned()));
+    world.rest();
+    for _ in 0..4 {
+        world.advance(31);
+        world.decide();
+    }
+    assert_eq!(world.reason(), "RollbackIncomplete");
+    assert!(world.decider_remembers());
+    world.finish();
+    assert_eq!(runs(&world, "m00"), Some(images("v2")));
+}
+
+#[test]
 fn semantics_35_who_is_under_way_is_judged_also_while_the_object_is_invalid() {
     let mut world = one_under_way();
     world.edit(|spec| spec.steps = "[{setWeight: 101}]".to_owned());

@@ -7,16 +7,9 @@ use rollout_core::{
 
 use crate::world::{Spec, World};
 
-/// A sound world: m1 healthy and in its pause, m2 to come.
-fn sound() -> World {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
-    world
-}
-
-/// The findings of the linter about the sound world after `damage`.
+/// The findings of the linter about a sound world after `damage`.
 fn findings(damage: impl FnOnce(&mut RolloutState)) -> Vec<String> {
-    let mut world = sound();
+    let mut world = World::in_first_pause();
     damage(&mut world.state);
     lint(&world.state, &world.inputs())
 }
@@ -61,7 +54,7 @@ fn a_damaged_run_is_found() {
         weight: Weight::try_from(percent).unwrap(),
         ..before
     };
-    let mut world = sound();
+    let mut world = World::in_first_pause();
     let run = &mut world.state.latest.as_mut().unwrap().run;
     run.strategy.steps = vec![run.strategy.steps[0], step(20, run.strategy.steps[0])];
     assert_eq!(lint(&world.state, &world.inputs()), ["weights decrease"]);
@@ -118,7 +111,7 @@ fn a_damaged_rollback_is_found() {
 
 #[test]
 fn an_assignment_of_another_revision_is_found() {
-    let mut world = sound();
+    let mut world = World::in_first_pause();
     world.assignments.get_mut("m1").unwrap().spec.revision.0.push('x');
     assert_eq!(lint(&world.state, &world.inputs()), ["m1 is assigned another revision than the run's"]);
 }

@@ -115,9 +115,7 @@ fn semantics_13_objects_that_changed_since_they_were_seen_are_left_alone_and_see
 #[test]
 fn semantics_01_forced_conflicts_start_no_run_and_reach_those_on_their_way() {
     let mut world = fleet(1, &[deployment("v2")]);
-    world.decide();
-    world.answer("m01", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m01"]);
     world.answer_saying("m01", Outcome::Refused, "Deployment shop/checkout: .spec.replicas belongs to 'hpa'");
     assert_eq!(world.reason(), "Refused");
     assert!(world.message().contains(".spec.replicas belongs to 'hpa'"), "{}", world.message());
@@ -264,7 +262,7 @@ fn patch(region: &str, operations: &str) -> String {
 
 fn patched(operations: &str) -> World {
     let mut world = fleet(3, &[deployment("v2")]);
-    world.members.get_mut("m02").unwrap().labels.insert("region".to_owned(), "east".to_owned());
+    world.label("m02", "region", "east");
     world.edit(|spec| spec.overrides = Some(patch("east", operations)));
     world
 }
@@ -354,7 +352,7 @@ fn semantics_36_a_leaver_of_whole_objects_is_withdrawn_only_when_the_run_is_over
     world.rest();
     let touched = world.assignments["m01"].spec.intent;
     assert_eq!(touched, Intent::Apply);
-    world.members.get_mut("m01").unwrap().labels.insert("env".to_owned(), "test".to_owned());
+    world.label("m01", "env", "test");
     world.rest();
     assert_eq!(world.assignments["m01"].spec.intent, Intent::Apply, "it may have to go back");
     world.agents.get_mut("m02").unwrap().cursed = true;

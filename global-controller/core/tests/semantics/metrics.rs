@@ -3,21 +3,13 @@
 use crds::{Phase, Verdict};
 use rollout_core::{Answer, MemberStage, Stage, Whom};
 
+use crate::validation::wrong;
 use crate::world::measures::{canaries, configured, key, of_thousand, one, silence};
-use crate::world::{Spec, World};
-
-/// Four members, two of them canaries, with a pause of a minute and a measurement each ten seconds.
-fn world(analysis: &str) -> World {
-    canaries(60, analysis)
-}
-
-fn events(lines: &[String], reason: &str) -> Vec<String> {
-    lines.iter().filter(|line| line.contains(&format!(" {reason}: "))).cloned().collect()
-}
+use crate::world::{World, events};
 
 #[test]
 fn semantics_09_a_pause_passes_on_evidence_and_says_which() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     let lines = world.pass(59);
     assert_eq!(world.reason(), "Pause");
     assert_eq!(events(&lines, "GatePassed"), Vec::<String>::new());
@@ -34,7 +26,7 @@ fn semantics_09_a_pause_passes_on_evidence_and_says_which() {
 
 #[test]
 fn without_analysis_the_configured_success_rate_is_checked() {
-    let mut world = world("");
+    let mut world = canaries(60, "");
     world.says("success-rate", Some("m2"), of_thousand(990.0));
     let lines = world.pass(31);
     let [started] = events(&lines, "GateFailed").try_into().unwrap_or_else(|_| {
@@ -46,7 +38,7 @@ fn without_analysis_the_configured_success_rate_is_checked() {
 
 #[test]
 fn semantics_26_the_default_gate_must_find_the_workload_before_a_member_is_changed() {
-    let mut world = world("");
+    let mut world = canaries(60, "");
     world.says("success-rate", Some("m1"), silence());
     world.pass(20);
     assert_eq!((world.reason(), world.applied().len()), ("MetricsMissing", 0), "{}", world.message());
@@ -60,7 +52,7 @@ fn semantics_26_the_default_gate_must_find_the_workload_before_a_member_is_chang
 
 #[test]
 fn semantics_26_a_workload_that_is_down_gets_its_fix_without_a_trial_of_the_gate() {
-    let mut world = world("");
+    let mut world = canaries(60, "");
     for agent in world.agents.values_mut() {
         agent.healthy = false;
     }
@@ -79,7 +71,7 @@ fn semantics_26_a_gate_that_no_pause_asks_is_not_tried() {
 
 #[test]
 fn semantics_26_what_analysis_asks_for_is_not_tried_before() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.says("success-rate", Some("m1"), silence());
     world.rest();
     assert_eq!(world.reason(), "Pause");
@@ -87,7 +79,7 @@ fn semantics_26_what_analysis_asks_for_is_not_tried_before() {
 
 #[test]
 fn what_failed_a_gate_stays_in_the_status_with_its_queries_and_their_moment() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(15);
     assert_eq!(world.summary().status.gate.unwrap().queries, [""; 0], "what passes needs no explanation");
     world.says("success-rate", Some("m2"), of_thousand(994.0));
@@ -105,7 +97,7 @@ fn what_failed_a_gate_stays_in_the_status_with_its_queries_and_their_moment() {
 
 #[test]
 fn semantics_29_a_failed_gate_takes_the_whole_fleet_back_and_quarantines() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(15);
     world.says("success-rate", Some("m2"), of_thousand(994.0));
     let lines = world.pass(10);
@@ -120,13 +112,13 @@ fn semantics_29_a_failed_gate_takes_the_whole_fleet_back_and_quarantines() {
         assert!(matches!(world.state.stage_of(member), MemberStage::Returned { .. }), "{member}");
     }
     assert_eq!(world.state.header.quarantine.len(), 1);
-    let degraded = &world.summary().conditions[4];
+    let degraded = world.condition("Degraded");
     assert!(degraded.message.contains("success-rate on m2: 99.4%"), "{degraded:?}");
 }
 
 #[test]
 fn semantics_23_the_failure_limit_counts_for_each_series() {
-    let mut world = world("{interval: 10, failureLimit: 2}");
+    let mut world = canaries(60, "{interval: 10, failureLimit: 2}");
     world.says("success-rate", Some("m1"), of_thousand(900.0));
     world.says("success-rate", Some("m2"), of_thousand(900.0));
     world.pass(20);
@@ -139,7 +131,7 @@ fn semantics_23_the_failure_limit_counts_for_each_series() {
 
 #[test]
 fn semantics_23_the_last_measurement_is_at_the_end_and_must_pass() {
-    let mut world = world("{interval: 25, failureLimit: 5}");
+    let mut world = canaries(60, "{interval: 25, failureLimit: 5}");
     let mut times = Vec::new();
     world.rest();
     for second in 1..=60 {
@@ -161,7 +153,7 @@ fn semantics_23_the_last_measurement_is_at_the_end_and_must_pass() {
 
 #[test]
 fn semantics_23_a_gate_needs_as_many_measurements_as_fit_into_the_pause() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     let away = || vec![Answer::Failed("connection refused".to_owned()); 2];
     for member in ["m1", "m2"] {
         world.says("success-rate", Some(member), away());
@@ -183,7 +175,7 @@ fn semantics_23_a_gate_needs_as_many_measurements_as_fit_into_the_pause() {
 
 #[test]
 fn semantics_27_nothing_to_measure_holds_and_is_announced_once() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.says("success-rate", Some("m2"), silence());
     let mut lines = world.pass(60);
     lines.extend(world.pass(100));
@@ -204,7 +196,7 @@ fn semantics_27_nothing_to_measure_holds_and_is_announced_once() {
 
 #[test]
 fn no_data_rolls_back_where_that_is_asked_for_but_errors_never_do() {
-    let mut world = world("{interval: 10, onNoData: Rollback}");
+    let mut world = canaries(60, "{interval: 10, onNoData: Rollback}");
     world.says("success-rate", Some("m1"), vec![Answer::Failed("HTTP 503".to_owned()); 2]);
     world.says("success-rate", Some("m2"), silence());
     world.pass(59);
@@ -213,7 +205,7 @@ fn no_data_rolls_back_where_that_is_asked_for_but_errors_never_do() {
     let [started] = events(&lines, "RollbackStarted").try_into().unwrap();
     assert!(started.contains("onNoData is Rollback, and success-rate: the query finds no requests to"), "{started}");
 
-    let mut world = self::world("{interval: 10, onNoData: Rollback}");
+    let mut world = canaries(60, "{interval: 10, onNoData: Rollback}");
     world.says("success-rate", Some("m1"), vec![Answer::Failed("HTTP 503".to_owned()); 2]);
     world.pass(120);
     assert_eq!(world.reason(), "GateInconclusive");
@@ -221,7 +213,7 @@ fn no_data_rolls_back_where_that_is_asked_for_but_errors_never_do() {
 
 #[test]
 fn max_pause_is_patience_before_the_run_is_said_to_hold() {
-    let mut world = world("{interval: 10, maxPause: 90}");
+    let mut world = canaries(60, "{interval: 10, maxPause: 90}");
     world.says("success-rate", Some("m1"), silence());
     let lines = world.pass(89);
     assert_eq!((world.reason(), world.phase()), ("GateNoData", Phase::Verifying));
@@ -233,7 +225,7 @@ fn max_pause_is_patience_before_the_run_is_said_to_hold() {
 
 #[test]
 fn semantics_11_measuring_goes_on_while_paused_and_a_failure_still_rolls_back() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(5);
     world.edit(|spec| spec.paused = true);
     world.pass(100);
@@ -246,7 +238,7 @@ fn semantics_11_measuring_goes_on_while_paused_and_a_failure_still_rolls_back() 
 
 #[test]
 fn semantics_11_the_last_measurement_is_at_the_end_also_after_a_pause() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(5);
     world.edit(|spec| spec.paused = true);
     world.pass(300);
@@ -259,7 +251,7 @@ fn semantics_11_the_last_measurement_is_at_the_end_also_after_a_pause() {
 
 #[test]
 fn semantics_01_a_changed_analysis_begins_the_pause_anew() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(50);
     world.edit(|spec| spec.analysis = Some("{interval: 5}".to_owned()));
     let lines = world.rest();
@@ -273,7 +265,7 @@ fn semantics_01_a_changed_analysis_begins_the_pause_anew() {
 
 #[test]
 fn semantics_26_what_comes_from_the_configuration_is_pinned_at_the_start() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(5);
     world.gates.success_rate.minimum = "100%".parse().unwrap();
     world.gates.sources = vec!["new".to_owned()];
@@ -287,7 +279,7 @@ fn semantics_26_what_comes_from_the_configuration_is_pinned_at_the_start() {
 
 #[test]
 fn a_source_that_is_configured_later_opens_the_gate_of_a_run_that_held_without_one() {
-    let mut world = world("");
+    let mut world = canaries(60, "");
     world.gates.sources.clear();
     world.pass(61);
     assert_eq!(world.reason(), "GateUnconfigured");
@@ -298,7 +290,8 @@ fn a_source_that_is_configured_later_opens_the_gate_of_a_run_that_held_without_o
 
 #[test]
 fn semantics_23_a_query_without_a_member_is_measured_once() {
-    let mut world = world(
+    let mut world = canaries(
+        60,
         "{interval: 10, metrics: [{name: errors, query: 'sum(errors)', condition: 'value < 1'}, {name: lag, query: 'lag{c=\"{{cluster}}\"}', condition: 'value < 1'}]}",
     );
     world.rest();
@@ -317,7 +310,7 @@ fn semantics_23_a_query_without_a_member_is_measured_once() {
 
 #[test]
 fn semantics_25_the_window_is_the_time_since_the_member_became_healthy() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.rest();
     world.advance(10);
     let asks = world.due().asks;
@@ -328,7 +321,7 @@ fn semantics_25_the_window_is_the_time_since_the_member_became_healthy() {
 
 #[test]
 fn semantics_29_with_scope_member_those_return_whose_own_measurements_failed() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
     world.says("success-rate", Some("m2"), of_thousand(0.0));
     let lines = world.pass(15);
@@ -341,7 +334,7 @@ fn semantics_29_with_scope_member_those_return_whose_own_measurements_failed() {
 
 #[test]
 fn semantics_29_with_scope_member_those_return_of_whom_there_was_no_data_where_that_is_a_failure() {
-    let mut world = world("{interval: 10, onNoData: Rollback}");
+    let mut world = canaries(60, "{interval: 10, onNoData: Rollback}");
     world.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
     world.says("success-rate", Some("m2"), silence());
     world.pass(65);
@@ -373,7 +366,7 @@ fn semantics_29_with_scope_member_more_than_one_decision_can_return_still_end_th
 
 #[test]
 fn semantics_32_with_mode_manual_a_failed_gate_holds_and_nothing_returns() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
     world.says("success-rate", Some("m2"), of_thousand(0.0));
     let lines = world.pass(100);
@@ -385,7 +378,7 @@ fn semantics_32_with_mode_manual_a_failed_gate_holds_and_nothing_returns() {
 
 #[test]
 fn the_soak_is_gated_as_a_pause_is() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.edit(|spec| spec.soak_seconds = Some(30));
     world.pass(70);
     assert_eq!(world.reason(), "Soak");
@@ -396,7 +389,7 @@ fn the_soak_is_gated_as_a_pause_is() {
 
 #[test]
 fn a_source_that_is_not_configured_keeps_the_run_from_starting() {
-    let mut world = world("{prometheus: {source: centrl}}");
+    let mut world = canaries(60, "{prometheus: {source: centrl}}");
     world.rest();
     assert_eq!((world.reason(), world.phase()), ("SourceMissing", Phase::Pending));
     assert!(world.message().contains("\"centrl\" is not in the controller's configuration: use central, other"));
@@ -407,7 +400,7 @@ fn a_source_that_is_not_configured_keeps_the_run_from_starting() {
 
 #[test]
 fn semantics_46_a_source_can_be_for_some_namespaces_only() {
-    let mut world = world("{prometheus: {source: central}}");
+    let mut world = canaries(60, "{prometheus: {source: central}}");
     world.gates.namespaces = [("central".to_owned(), ["pay".to_owned()].into())].into();
     world.rest();
     assert_eq!((world.reason(), world.phase()), ("SourceNotAllowed", Phase::Pending));
@@ -419,7 +412,7 @@ fn semantics_46_a_source_can_be_for_some_namespaces_only() {
 
 #[test]
 fn samples_of_an_earlier_gate_are_no_evidence() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(60);
     assert_eq!(world.reason(), "done");
     world.edit(|spec| spec.image = Some("v3".to_owned()));
@@ -432,8 +425,7 @@ fn samples_of_an_earlier_gate_are_no_evidence() {
 #[test]
 fn what_is_wrong_with_analysis_is_named_by_field() {
     let analysis = "{interval: 1, successRate: {good: 'x{{cluser}}', total: y}, metrics: [{name: lag, query: '{{', condition: 'value ~ 1'}, {name: lag, query: up, condition: 'value > 0'}]}";
-    let spec = Spec::new(&["m1"], "[{setWeight: 100}]").with(|spec| spec.analysis = Some(analysis.to_owned()));
-    let problems: Vec<String> = spec.validate().unwrap_err().iter().map(|problem| problem.field.clone()).collect();
+    let problems = wrong(|spec| spec.analysis = Some(analysis.to_owned()));
     let expected = [
         "spec.analysis.metrics[0].query",
         "spec.analysis.metrics[0].condition",
@@ -446,7 +438,7 @@ fn what_is_wrong_with_analysis_is_named_by_field() {
 
 #[test]
 fn semantics_09_an_approval_counts_only_while_the_latest_verdict_is_pass() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.edit(|spec| "[{setWeight: 50, pause: 60, approval: Required}]".clone_into(&mut spec.steps));
     world.pass(61);
     assert_eq!((world.reason(), world.phase()), ("Approval", Phase::Holding));
@@ -463,7 +455,7 @@ fn semantics_09_an_approval_counts_only_while_the_latest_verdict_is_pass() {
 
 #[test]
 fn semantics_09_a_gate_that_fails_while_a_person_is_waited_for_rolls_back() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.edit(|spec| "[{setWeight: 50, pause: 60, approval: Required}]".clone_into(&mut spec.steps));
     world.pass(100);
     world.says("success-rate", Some("m1"), of_thousand(0.0));
@@ -473,7 +465,7 @@ fn semantics_09_a_gate_that_fails_while_a_person_is_waited_for_rolls_back() {
 
 #[test]
 fn semantics_32_a_retry_opens_a_failed_gate_anew() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
     world.says("success-rate", Some("m2"), of_thousand(0.0));
     world.pass(20);
@@ -490,7 +482,7 @@ fn semantics_32_a_retry_opens_a_failed_gate_anew() {
 
 #[test]
 fn semantics_34_what_is_being_deleted_is_measured_no_more() {
-    let mut world = world("{interval: 10}");
+    let mut world = canaries(60, "{interval: 10}");
     world.pass(5);
     world.deleted = true;
     world.decide();
@@ -499,7 +491,7 @@ fn semantics_34_what_is_being_deleted_is_measured_no_more() {
 
 #[test]
 fn semantics_46_an_address_must_be_of_an_allowed_origin() {
-    let mut world = world("{interval: 10, prometheus: {address: 'https://prometheus.example.com/base'}}");
+    let mut world = canaries(60, "{interval: 10, prometheus: {address: 'https://prometheus.example.com/base'}}");
     world.rest();
     assert_eq!((world.reason(), world.phase()), ("AddressNotAllowed", Phase::Pending));
     let message = "analysis.prometheus.address: \"https://prometheus.example.com/base\": the controller's configuration allows no address: add https://prometheus.example.com to gates.allowedPrometheusOrigins there";
@@ -521,7 +513,7 @@ fn semantics_46_an_address_must_be_of_an_allowed_origin() {
 
 #[test]
 fn semantics_46_an_address_needs_no_configured_source_and_excludes_one() {
-    let mut world = world("{interval: 10, prometheus: {address: 'http://prometheus:9090'}}");
+    let mut world = canaries(60, "{interval: 10, prometheus: {address: 'http://prometheus:9090'}}");
     world.gates = crate::world::measures::unconfigured(crds::GateMode::Hold);
     world.gates.allowed_origins = vec!["http://prometheus:9090".parse().unwrap()];
     world.pass(60);
@@ -532,8 +524,6 @@ fn semantics_46_an_address_needs_no_configured_source_and_excludes_one() {
         ("{prometheus: {}}", "spec.analysis.prometheus.source"),
         ("{prometheus: {address: 'http://me:secret@prometheus'}}", "spec.analysis.prometheus.address"),
     ] {
-        let spec = Spec::new(&["m1"], "[{setWeight: 100}]").with(|spec| spec.analysis = Some(analysis.to_owned()));
-        let problems: Vec<String> = spec.validate().unwrap_err().iter().map(|one| one.field.clone()).collect();
-        assert_eq!(problems, [field], "{analysis}");
+        assert_eq!(wrong(|spec| spec.analysis = Some(analysis.to_owned())), [field], "{analysis}");
     }
 }

@@ -18,15 +18,11 @@ fn lacking(members: &[&str]) -> World {
     world
 }
 
-fn begun(world: &World) -> &[String] {
-    world.state.begun()
-}
-
 #[test]
 fn semantics_21_skip_leaves_a_member_out_of_the_weights_and_the_next_in_order_takes_its_place() {
     let mut world = lacking(&["m02"]);
     world.decide();
-    assert_eq!(begun(&world), ["m01", "m02"]);
+    assert_eq!(world.state.begun(), ["m01", "m02"]);
     world.answer("m01", Outcome::Observed);
     world.answer_saying("m02", Outcome::WorkloadMissing, "Deployment shop/checkout does not exist");
     assert_eq!(
@@ -37,7 +33,7 @@ fn semantics_21_skip_leaves_a_member_out_of_the_weights_and_the_next_in_order_ta
             "Apply m01: run 1 v2 over v1, previous v1",
         ]
     );
-    assert_eq!(begun(&world), ["m01", "m03"]);
+    assert_eq!(world.state.begun(), ["m01", "m03"]);
     let counts = world.summary().status.counts;
     assert_eq!((counts.total, counts.skipped), (9, 1));
     assert_eq!(
@@ -64,7 +60,7 @@ fn semantics_21_a_run_succeeds_without_those_that_were_skipped_and_says_so() {
 fn semantics_21_a_canary_without_the_workload_is_replaced_by_the_next_in_order() {
     let mut world = lacking(&["m01", "m02"]);
     world.rest();
-    assert_eq!(begun(&world), ["m03", "m04"]);
+    assert_eq!(world.state.begun(), ["m03", "m04"]);
     assert_eq!(world.applied().into_iter().collect::<Vec<_>>(), ["m03", "m04"]);
 }
 
@@ -89,7 +85,7 @@ fn semantics_21_a_workload_that_appears_joins_the_steps_that_have_not_begun() {
     world.agents.get_mut("m02").unwrap().runs = Some(images("v1"));
     assert_eq!(world.rest(), [""; 0]);
     assert_eq!(world.state.stage_of("m02"), MemberStage::Planned);
-    assert_eq!((begun(&world).len(), world.state.planned().len()), (2, 10), "it is of no wave that has begun");
+    assert_eq!((world.state.begun().len(), world.state.planned().len()), (2, 10), "it is of no wave that has begun");
     world.finish();
     assert_eq!((world.reason(), world.applied().len()), ("done", 10));
 }

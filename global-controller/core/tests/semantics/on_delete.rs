@@ -1,7 +1,7 @@
 //! Rule 18: members whose workload's owner has to delete old pods, as its update strategy is `OnDelete`.
 
 use crds::{Outcome, Phase};
-use rollout_core::Reachability;
+use rollout_core::{ConditionFact, Reachability};
 
 use crate::world::{Spec, World};
 
@@ -19,9 +19,7 @@ fn world(edit: impl FnOnce(&mut Spec)) -> World {
         edit(spec);
     });
     let mut world = World::new(spec, &members);
-    world.decide();
-    world.all_answer(&members, Outcome::Observed);
-    assert_eq!(world.assigned().len(), 2);
+    assert_eq!(world.tell_to_apply(&members).len(), 2);
     world
 }
 
@@ -35,11 +33,6 @@ fn waiting() -> World {
     }
     assert_eq!(world.reason(), "PodDeletionByOwner");
     world
-}
-
-fn ready(world: &World) -> (Option<bool>, String) {
-    let ready = world.summary().conditions.remove(1);
-    (ready.status, ready.message)
 }
 
 #[test]
@@ -175,7 +168,7 @@ fn semantics_18_after_the_success_the_condition_names_who_waits_for_an_owner() {
     world.answer_saying("m1", WAITS, OLD);
     world.decide();
     assert_eq!((world.phase(), world.reason()), (Phase::Succeeded, "done"));
-    let (status, message) = ready(&world);
+    let ConditionFact { status, message, .. } = world.condition("Ready");
     assert_eq!(status, Some(false));
     assert!(message.contains(&format!("m1 (PodDeletionByOwner: {OLD})")), "{message}");
     world.advance(86_400);
@@ -189,9 +182,7 @@ fn semantics_35_one_that_joins_after_the_success_waits_for_its_owner_and_the_nex
     world.finish();
     world.join("m02", "prod");
     world.join("m03", "prod");
-    world.decide();
-    world.answer("m02", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m02"]);
     world.answer_saying("m02", WAITS, OLD);
     world.decide();
     world.advance(86_400);
@@ -216,7 +207,11 @@ fn semantics_35_one_that_waits_for_its_owner_again_after_the_success_keeps_nobod
     world.answer("m03", Outcome::Healthy);
     world.decide();
     assert_eq!(world.reason(), "done");
-    assert!(ready(&world).1.contains(&format!("m01 (PodDeletionByOwner: {OLD})")), "{}", ready(&world).1);
+    assert!(
+        world.condition("Ready").message.contains(&format!("m01 (PodDeletionByOwner: {OLD})")),
+        "{}",
+        world.condition("Ready").message
+    );
 }
 
 #[test]
@@ -238,7 +233,7 @@ fn semantics_30_a_return_has_its_deadline_also_in_the_owners_turn_and_its_end_sa
     let message = world.message();
     assert_eq!((world.phase(), world.reason()), (Phase::Failed, "RollbackIncomplete"));
     assert!(message.contains(&format!("may still run app=shop:v2: {OLD}; repair that there")), "{message}");
-    assert_eq!(ready(&world).1, message);
+    assert_eq!(world.condition("Ready").message, message);
     assert_eq!(world.state_of("m1"), format!("Failed: PodDeletionByOwner: {OLD}"));
     world.answer("m1", Outcome::Healthy);
     world.decide();

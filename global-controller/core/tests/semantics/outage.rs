@@ -9,9 +9,7 @@ use crate::world::{Spec, World};
 fn told_to_apply() -> World {
     let spec = Spec::selecting("[{setWeight: 100, pause: 60}]").with(|spec| spec.deadline_seconds = Some(30));
     let mut world = World::fleet(1, spec);
-    world.decide();
-    world.answer("m01", Outcome::Observed);
-    assert_eq!(world.assigned().len(), 1);
+    assert_eq!(world.tell_to_apply(&["m01"]).len(), 1);
     world
 }
 
@@ -78,9 +76,7 @@ fn semantics_24_a_healthy_member_that_leaves_failed_ones_behind_rolls_nobody_bac
         spec.max_failures = Some("1".to_owned());
     });
     let mut world = World::fleet(4, spec);
-    world.decide();
-    world.all_answer(&["m01", "m02"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m01", "m02"]);
     world.answer("m01", Outcome::Healthy);
     world.answer("m02", Outcome::Progressing);
     world.decide();
@@ -104,9 +100,7 @@ fn semantics_34_a_deletion_ends_a_rollback_also_of_members_that_are_gone() {
         spec.rollback = Some("{maxConcurrency: 1}".to_owned());
     });
     let mut world = World::fleet(3, spec);
-    world.decide();
-    world.all_answer(&["m01", "m02", "m03"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m01", "m02", "m03"]);
     world.all_answer(&["m01", "m02"], Outcome::Healthy);
     world.answer("m03", Outcome::Progressing);
     world.decide();
@@ -128,7 +122,7 @@ fn semantics_28_after_the_run_a_member_that_stays_unhealthy_is_not_called_ready(
     for seconds in [0, 61, 600] {
         world.advance(seconds);
         world.decide();
-        let ready = world.summary().conditions.into_iter().find(|fact| fact.kind == "Ready").unwrap();
+        let ready = world.condition("Ready");
         assert_eq!((ready.status, ready.reason.as_str()), (Some(false), "MemberUnhealthy"), "after {seconds} s");
     }
 }

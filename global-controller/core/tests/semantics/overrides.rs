@@ -18,14 +18,9 @@ fn fleet(overrides: &[String]) -> World {
     });
     let mut world = World::fleet(4, spec);
     for (member, region) in [("m01", "east"), ("m02", "east"), ("m03", "west")] {
-        label(&mut world, member, region);
+        world.label(member, "region", region);
     }
     world
-}
-
-fn label(world: &mut World, member: &str, region: &str) {
-    let labels = &mut world.members.get_mut(member).unwrap().labels;
-    labels.insert("region".to_owned(), region.to_owned());
 }
 
 fn runs(world: &World) -> Vec<String> {
@@ -63,10 +58,10 @@ fn semantics_01_another_override_is_another_payload_and_returns_go_where_each_wa
 fn semantics_02_labels_count_when_a_member_is_told_and_for_who_joins_later() {
     let mut world = fleet(&[other("east", "v2-east")]);
     world.finish();
-    label(&mut world, "m04", "east");
+    world.label("m04", "region", "east");
     assert_eq!(world.assigned(), [""; 0], "what it was told stays");
     world.join("m05", "prod");
-    label(&mut world, "m05", "east");
+    world.label("m05", "region", "east");
     world.finish();
     assert_eq!(world.agents["m05"].runs, Some(images("v2-east")));
     assert_eq!(world.agents["m04"].runs, Some(images("v2")));
@@ -94,11 +89,9 @@ fn semantics_05_a_run_that_finds_what_each_is_to_have_has_nothing_to_do() {
 fn semantics_42_who_joins_after_a_lost_store_gets_its_own_or_nothing() {
     let mut world = fleet(&[other("east", "v2-east")]);
     world.finish();
-    world.lose_store();
-    world.upload_all();
-    world.rest();
+    world.lose_and_adopt();
     world.join("m05", "prod");
-    label(&mut world, "m05", "east");
+    world.label("m05", "region", "east");
     world.finish();
     assert_eq!(world.agents["m05"].runs, Some(images("v2-east")), "the specification says what it is");
 }
@@ -114,9 +107,7 @@ fn semantics_42_nobody_gets_what_was_anothers_when_the_accepted_payload_is_no_lo
     });
     world.finish();
     assert_eq!(world.reason(), "TargetMissing");
-    world.lose_store();
-    world.upload_all();
-    world.rest();
+    world.lose_and_adopt();
     world.join("m05", "prod");
     world.finish();
     assert_eq!(world.agents["m05"].runs, Some(images("v1")));
@@ -133,9 +124,7 @@ fn semantics_42_a_run_that_was_adopted_in_part_learns_its_payload_from_the_speci
     world.rest();
     assert_eq!((world.reason(), runs(&world)), ("Pause", ["v2-east", "v1", "v1", "v1"].map(str::to_owned).to_vec()));
     world.edit(|spec| spec.image = Some("v3".to_owned()));
-    world.lose_store();
-    world.upload_all();
-    world.rest();
+    world.lose_and_adopt();
     world.edit(|spec| spec.image = Some("v2".to_owned()));
     world.act(ActionKind::Resume);
     world.finish();

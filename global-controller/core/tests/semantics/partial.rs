@@ -13,10 +13,6 @@ fn world() -> World {
     world
 }
 
-fn message(world: &World, kind: &str) -> String {
-    world.summary().conditions.into_iter().find(|fact| fact.kind == kind).unwrap().message
-}
-
 #[test]
 fn semantics_18_a_run_with_partial_members_succeeds_and_says_so_wherever_it_says_that() {
     let mut world = world();
@@ -24,7 +20,12 @@ fn semantics_18_a_run_with_partial_members_succeeds_and_says_so_wherever_it_says
     assert_eq!((world.phase(), world.reason()), (Phase::Succeeded, "done"));
     let words = "1 partial, as a partition keeps pods of an older template there: m1";
     let end = told.iter().find(|line| line.starts_with("Normal Succeeded")).unwrap();
-    for text in [end, &message(&world, "Ready"), &message(&world, "Complete"), &world.state.history.runs[0].reason] {
+    for text in [
+        end,
+        &world.condition("Ready").message,
+        &world.condition("Complete").message,
+        &world.state.history.runs[0].reason,
+    ] {
         assert!(text.contains(words), "{text}");
     }
     let status = world.summary().status;
@@ -44,7 +45,7 @@ fn semantics_18_a_member_is_partial_until_the_last_old_pod_is_gone() {
     world.decide();
     let status = world.summary().status;
     assert_eq!((status.counts.partial, status.healthy_summary.as_str()), (0, "2/2"));
-    assert!(!message(&world, "Ready").contains("partial"));
+    assert!(!world.condition("Ready").message.contains("partial"));
     assert_eq!(world.state_of("m1"), "");
 }
 

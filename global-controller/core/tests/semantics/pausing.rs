@@ -25,8 +25,7 @@ fn semantics_11_paused_keeps_the_remaining_time_of_the_clock() {
 
 #[test]
 fn semantics_11_a_pause_that_was_over_when_paused_has_nothing_left() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.advance(90);
     world.edit(|spec| spec.paused = true);
     world.decide();
@@ -72,9 +71,7 @@ fn semantics_11_paused_stops_forward_assignments_and_goes_on_taking_reports() {
 #[test]
 fn semantics_11_a_clock_does_not_begin_while_paused() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1"]);
     world.edit(|spec| spec.paused = true);
     world.decide();
     world.answer("m1", Outcome::Healthy);
@@ -108,9 +105,7 @@ fn semantics_11_created_paused_it_only_plans_and_observes() {
 fn semantics_11_a_paused_new_run_leaves_touched_members_under_their_old_assignment() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 100}]");
     world.edit(|spec| spec.max_concurrency = Some("1".to_owned()));
-    world.decide();
-    world.all_answer(&["m1", "m2"], Outcome::Observed);
-    assert_eq!(world.assigned(), ["Apply m1: run 1 v2 over v1, previous v1"]);
+    assert_eq!(world.tell_to_apply(&["m1", "m2"]), ["Apply m1: run 1 v2 over v1, previous v1"]);
     world.edit(|spec| {
         spec.image = Some("v3".to_owned());
         spec.paused = true;

@@ -5,14 +5,6 @@ use rollout_core::Stage;
 
 use crate::world::{Spec, World, images};
 
-/// Two targets, half of them first; m1 is updated and in its pause of 60 s.
-fn in_the_pause_of_the_first_step() -> World {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
-    assert_eq!(world.reason(), "Pause");
-    world
-}
-
 #[test]
 fn semantics_01_the_first_payload_starts_the_first_run() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
@@ -29,7 +21,7 @@ fn semantics_01_the_first_payload_starts_the_first_run() {
 
 #[test]
 fn semantics_01_a_changed_payload_supersedes_the_run_and_begins_with_the_first_step() {
-    let mut world = in_the_pause_of_the_first_step();
+    let mut world = World::in_first_pause();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(
         world.decide(),
@@ -44,7 +36,7 @@ fn semantics_01_a_changed_payload_supersedes_the_run_and_begins_with_the_first_s
 
 #[test]
 fn semantics_01_going_back_to_the_payload_of_an_earlier_run_is_a_new_run() {
-    let mut world = in_the_pause_of_the_first_step();
+    let mut world = World::in_first_pause();
     for image in ["v3", "v2"] {
         world.edit(|spec| spec.image = Some(image.to_owned()));
         world.decide();
@@ -55,7 +47,7 @@ fn semantics_01_going_back_to_the_payload_of_an_earlier_run_is_a_new_run() {
 
 #[test]
 fn semantics_01_changes_of_all_other_fields_start_no_run() {
-    let mut world = in_the_pause_of_the_first_step();
+    let mut world = World::in_first_pause();
     world.edit(|spec| {
         spec.targets.reverse();
         spec.selector = Some("{matchLabels: {env: prod}}".to_owned());
@@ -72,7 +64,7 @@ fn semantics_01_changes_of_all_other_fields_start_no_run() {
 
 #[test]
 fn semantics_01_a_longer_or_shorter_pause_moves_the_end_of_the_running_one() {
-    let mut world = in_the_pause_of_the_first_step();
+    let mut world = World::in_first_pause();
     world.advance(10);
     for (pause, left) in [(300, 290), (20, 10)] {
         world.edit(|spec| spec.steps = format!("[{{setWeight: 50, pause: {pause}}}]"));
@@ -101,7 +93,7 @@ fn semantics_01_a_changed_soak_moves_the_end_of_the_running_one() {
 
 #[test]
 fn semantics_01_among_changed_steps_the_run_stays_at_its_weight() {
-    let mut world = in_the_pause_of_the_first_step();
+    let mut world = World::in_first_pause();
     world.edit(|spec| spec.steps = "[{setWeight: 20}, {setWeight: 50, pause: 60}, {setWeight: 80}]".to_owned());
     assert_eq!(world.decide(), [""; 0]);
     let run = world.state.run().unwrap();
@@ -227,7 +219,7 @@ fn semantics_05_a_run_that_changed_no_member_ends_with_nothing_to_do() {
 #[test]
 fn semantics_05_an_image_without_a_digest_is_named() {
     let mut world = World::of(&["m1"], "[{setWeight: 50}]");
-    let accepted = |world: &World| world.summary().conditions[0].message.clone();
+    let accepted = |world: &World| world.condition("Accepted").message;
     assert!(accepted(&world).contains("shop:v2 has no digest"), "{}", accepted(&world));
     world.edit(|spec| spec.image = Some(format!("v2@sha256:{}", "a".repeat(64))));
     assert_eq!(accepted(&world), "the specification is valid");

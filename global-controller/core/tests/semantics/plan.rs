@@ -51,8 +51,7 @@ fn semantics_08_a_named_target_without_member_cluster_keeps_the_run_from_startin
 
 #[test]
 fn semantics_08_a_missing_target_keeps_a_new_payload_from_superseding_the_running_run() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.edit(|spec| {
         spec.image = Some("v3".to_owned());
         spec.targets.push("m9".to_owned());

@@ -109,7 +109,7 @@ fn semantics_09_a_step_without_a_pause_is_noted() {
 #[test]
 fn the_queries_of_each_gate_are_told_as_they_are_asked_first() {
     let mut world =
-        measured("{interval: 10, successRate: {}, metrics: [{name: load, query: up, condition: value < 1}]}");
+        canaries(60, "{interval: 10, successRate: {}, metrics: [{name: load, query: up, condition: value < 1}]}");
     let plan = previewed(&world);
     let gate = plan.steps[0].gate.clone().unwrap();
     assert_eq!((gate.series, gate.interval_seconds, gate.measurements), (3, 10, 6));
@@ -124,11 +124,6 @@ fn the_queries_of_each_gate_are_told_as_they_are_asked_first() {
         (gate.metrics[1].queries.as_slice(), gate.metrics[1].must.as_str()),
         (["up".to_owned()].as_slice(), "value < 1")
     );
-}
-
-/// Four members, two of them canaries, with a pause of a minute.
-fn measured(analysis: &str) -> World {
-    canaries(60, analysis)
 }
 
 /// The end that the pause would have had if Prometheus had said this of m2, and that all is well of the others.
@@ -150,7 +145,7 @@ fn a_pause_of_the_past_ends_as_a_real_one_does_on_the_same_answers() {
         (vec![fails.clone(), fails], Verdict::Inconclusive),
     ];
     for (said, verdict) in cases {
-        let mut world = measured("{interval: 10}");
+        let mut world = canaries(60, "{interval: 10}");
         let rehearsed = taken(&world, &said);
         assert_eq!(rehearsed.verdict, verdict);
         world.says("success-rate", Some("m2"), said);
@@ -170,7 +165,7 @@ fn a_pause_of_the_past_ends_as_a_real_one_does_on_the_same_answers() {
 
 #[test]
 fn semantics_23_a_failure_within_the_limit_does_not_fail_a_pause_of_the_past_either() {
-    let world = measured("{interval: 10, failureLimit: 1}");
+    let world = canaries(60, "{interval: 10, failureLimit: 1}");
     let rehearsal = only_gate(&world);
     let taken = |bad: usize| {
         let mut asked = 0;
@@ -186,7 +181,7 @@ fn semantics_23_a_failure_within_the_limit_does_not_fail_a_pause_of_the_past_eit
 
 #[test]
 fn what_is_asked_so_long_after_its_beginning_is_the_same_whenever_a_pause_begins() {
-    let world = measured("{interval: 10, compare: {with: NotYetUpdated, maxDrop: \"0.3%\"}}");
+    let world = canaries(60, "{interval: 10, compare: {with: NotYetUpdated, maxDrop: \"0.3%\"}}");
     let rehearsal = only_gate(&world);
     let asked = |began_at: i64| -> Vec<(i64, String)> {
         let asks = rehearsal.asks(began_at);

@@ -105,9 +105,7 @@ fn semantics_13_previous_changed_keeps_the_previous_state_of_a_member_that_was_t
     world.answer("m1", Outcome::Healthy);
     world.decide();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v2, previous v1"]);
+    assert_eq!(world.tell_to_apply(&["m1"]), ["Apply m1: run 2 v3 over v2, previous v1"]);
     world.agents.get_mut("m1").unwrap().runs = Some(images("v2-hotfix"));
     world.answer("m1", Outcome::PreviousChanged);
     assert_eq!(world.assigned(), ["Observe m1: run 2 v3, previous v1"]);
@@ -122,9 +120,7 @@ fn semantics_13_superseding_never_overwrites_the_previous_state() {
         world.answer("m1", Outcome::Progressing);
         world.decide();
         world.edit(|spec| spec.image = Some(image.to_owned()));
-        world.decide();
-        world.answer("m1", Outcome::Observed);
-        world.decide();
+        world.tell_to_apply(&["m1"]);
         assert_eq!(previous_images(&world, "m1"), Some(images("v1")), "in the run to {image}");
     }
 }
@@ -153,9 +149,7 @@ fn semantics_13_a_member_that_was_only_observed_takes_the_observation_of_the_nex
         spec.image = Some("v3".to_owned());
         spec.paused = false;
     });
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v1-hotfix, previous v1-hotfix"]);
+    assert_eq!(world.tell_to_apply(&["m1"]), ["Apply m1: run 2 v3 over v1-hotfix, previous v1-hotfix"]);
 }
 
 #[test]

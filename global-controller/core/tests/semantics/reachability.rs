@@ -11,9 +11,7 @@ fn two_applying() -> World {
     let spec =
         Spec::selecting("[{setWeight: 100, pause: 60}]").with(|spec| spec.max_concurrency = Some("2".to_owned()));
     let mut world = World::fleet(4, spec);
-    world.decide();
-    world.all_answer(&["m01", "m02", "m03", "m04"], Outcome::Observed);
-    assert_eq!(world.assigned().len(), 2);
+    assert_eq!(world.tell_to_apply(&["m01", "m02", "m03", "m04"]).len(), 2);
     world
 }
 
@@ -102,8 +100,7 @@ fn semantics_37_a_member_that_went_silent_after_its_observation_is_not_told_to_a
 
 #[test]
 fn semantics_37_a_healthy_member_that_falls_silent_is_no_evidence_at_the_end_of_a_pause() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.silence("m1");
     world.decide();
     world.advance(60);
@@ -115,8 +112,7 @@ fn semantics_37_a_healthy_member_that_falls_silent_is_no_evidence_at_the_end_of_
 
 #[test]
 fn semantics_38_a_new_leader_takes_no_step_on_members_that_it_has_not_heard_and_calls_nobody_unreachable() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     world.set_reachability("m1", Reachability::Unknown);
     world.advance(60);
     assert_eq!(world.decide(), [""; 0]);

@@ -40,7 +40,7 @@ fn semantics_29_with_scope_member_those_in_flux_finish_those_that_fail_return_an
     assert_eq!(world.agents["m04"].runs, Some(images("v1")), "nobody new was touched");
     let status = world.summary().status;
     assert_eq!(status.quarantined_revisions, [status.revision.unwrap()]);
-    assert_eq!(world.summary().conditions[5].reason, "TooManyFailed");
+    assert_eq!(world.condition("Complete").reason, "TooManyFailed");
 }
 
 #[test]

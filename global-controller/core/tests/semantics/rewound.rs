@@ -6,11 +6,6 @@ use crate::world::{Spec, World};
 
 const TWO_STEPS: &str = "[{setWeight: 50, pause: 60}]";
 
-fn runs(world: &World) -> Vec<String> {
-    let image = |agent: &crate::world::Agent| agent.runs.as_ref().unwrap()["app"].clone();
-    world.agents.values().map(image).collect()
-}
-
 /// v2 has succeeded; the first of two runs v3, and its pause is running. With the specification before that.
 fn in_the_second_run() -> (World, Spec) {
     let mut world = World::of(&["m1", "m2"], TWO_STEPS);
@@ -18,7 +13,7 @@ fn in_the_second_run() -> (World, Spec) {
     let before = world.spec.clone();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     world.rest();
-    assert_eq!((world.reason(), runs(&world)), ("Pause", vec!["shop:v3".to_owned(), "shop:v2".to_owned()]));
+    assert_eq!((world.reason(), world.running()), ("Pause", vec!["shop:v3".to_owned(), "shop:v2".to_owned()]));
     (world, before)
 }
 
@@ -26,7 +21,7 @@ fn holds(world: &mut World) {
     world.advance(100_000);
     world.rest();
     assert_eq!((world.phase(), world.reason()), (Phase::Holding, "HubRewound"), "{}", world.message());
-    assert_eq!(runs(world), ["shop:v3", "shop:v2"], "nobody was touched");
+    assert_eq!(world.running(), ["shop:v3", "shop:v2"], "nobody was touched");
 }
 
 #[test]
@@ -41,7 +36,7 @@ fn semantics_43_a_lower_generation_holds_everything_until_a_person_accepts_the_h
     assert!(lines.contains(&"AcceptHub".to_owned()), "{lines:?}");
     world.finish();
     assert_eq!(
-        (world.phase(), runs(&world)),
+        (world.phase(), world.running()),
         (Phase::Succeeded, vec!["shop:v2".to_owned(); 2]),
         "by the rules: superseded"
     );
@@ -56,7 +51,7 @@ fn semantics_43_so_does_another_specification_of_the_same_generation() {
     assert!(world.message().contains("had another specification with the same"), "{}", world.message());
     world.release(ActionKind::AcceptHub);
     world.finish();
-    assert_eq!((world.phase(), runs(&world)), (Phase::Succeeded, vec!["shop:v4".to_owned(); 2]));
+    assert_eq!((world.phase(), world.running()), (Phase::Succeeded, vec!["shop:v4".to_owned(); 2]));
 }
 
 #[test]
@@ -69,7 +64,7 @@ fn semantics_43_a_rollout_that_is_gone_with_our_finalizer_is_withdrawn_from_nobo
     world.hub.accept();
     world.finish();
     assert!(world.state.is_spent(), "accepted, it is gone by the rules");
-    assert_eq!(runs(&world), ["shop:v3", "shop:v2"], "and no workload changes");
+    assert_eq!(world.running(), ["shop:v3", "shop:v2"], "and no workload changes");
 }
 
 #[test]
@@ -91,7 +86,7 @@ fn semantics_43_a_member_that_the_backup_does_not_have_is_forgotten_only_when_th
     world.members.insert("m1".to_owned(), lost);
     world.release(ActionKind::AcceptHub);
     world.finish();
-    assert_eq!((world.phase(), runs(&world)), (Phase::Succeeded, vec!["shop:v2".to_owned(); 2]));
+    assert_eq!((world.phase(), world.running()), (Phase::Succeeded, vec!["shop:v2".to_owned(); 2]));
 }
 
 #[test]
@@ -102,7 +97,7 @@ fn semantics_43_other_rollouts_hold_with_the_one_that_shows_it() {
     assert!(world.message().contains("(search is gone)"), "{}", world.message());
     world.hub.accept();
     world.finish();
-    assert_eq!((world.phase(), runs(&world)), (Phase::Succeeded, vec!["shop:v3".to_owned(); 2]));
+    assert_eq!((world.phase(), world.running()), (Phase::Succeeded, vec!["shop:v3".to_owned(); 2]));
 }
 
 #[test]
@@ -128,10 +123,10 @@ fn semantics_43_a_rollout_that_the_backup_lacks_counts_as_deleted_when_the_hub_i
     let (mut world, _) = in_the_second_run();
     world.lose_object();
     world.release(ActionKind::AcceptHub);
-    let before = runs(&world);
+    let before = world.running();
     world.finish();
     assert!(world.state.is_spent() && world.claimed().is_empty(), "another one of its name can have its members");
-    assert_eq!(runs(&world), before, "and no workload changes");
+    assert_eq!(world.running(), before, "and no workload changes");
 }
 
 #[test]
@@ -150,7 +145,7 @@ fn semantics_43_a_deletion_that_the_backup_does_not_know_is_undone_when_the_hub_
     world.release(ActionKind::AcceptHub);
     world.set_reachability("m2", rollout_core::Reachability::Reachable);
     world.finish();
-    assert_eq!((world.phase(), runs(&world)), (Phase::Succeeded, vec!["shop:v3".to_owned(); 2]));
+    assert_eq!((world.phase(), world.running()), (Phase::Succeeded, vec!["shop:v3".to_owned(); 2]));
 }
 
 #[test]
@@ -169,7 +164,7 @@ fn semantics_43_so_is_one_after_a_success_and_the_members_catch_up() {
     world.set_reachability("m2", rollout_core::Reachability::Reachable);
     world.finish();
     assert_eq!(
-        (world.phase(), world.reason(), runs(&world)),
+        (world.phase(), world.reason(), world.running()),
         (Phase::Succeeded, "done", vec!["shop:v2".to_owned(); 2])
     );
     assert_eq!(world.summary().status.counts.healthy, 2);

@@ -16,9 +16,7 @@ pub fn two_of_three_failed() -> World {
     for (member, tag) in [("m01", "v1"), ("m02", "v1-hotfix"), ("m03", "v0")] {
         world.agents.get_mut(member).unwrap().runs = Some(images(tag));
     }
-    world.decide();
-    world.all_answer(&["m01", "m02", "m03", "m04"], Outcome::Observed);
-    assert_eq!(world.assigned().len(), 3);
+    assert_eq!(world.tell_to_apply(&["m01", "m02", "m03", "m04"]).len(), 3);
     world.silence("m04");
     world.answer("m01", Outcome::Healthy);
     world.all_answer(&["m02", "m03"], Outcome::Progressing);

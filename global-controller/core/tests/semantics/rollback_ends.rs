@@ -68,9 +68,7 @@ fn semantics_30_a_member_that_was_not_healthy_before_need_not_be_after() {
         assignment.spec.previous.as_mut().into_iter().for_each(|previous| previous.healthy = false);
     }
     world.decide();
-    for member in ["m01", "m02", "m03"] {
-        world.answer(member, Outcome::Progressing);
-    }
+    world.all_answer(&["m01", "m02", "m03"], Outcome::Progressing);
     world.decide();
     assert_eq!(world.phase(), Phase::RolledBack);
 }

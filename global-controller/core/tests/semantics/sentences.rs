@@ -2,7 +2,7 @@
 //! names the member, the cause and what to do, also to those who come the day after.
 
 use crds::{ActionKind, Outcome};
-use rollout_core::{Alert, AlertKind, alerts};
+use rollout_core::AlertKind;
 
 use crate::world::World;
 
@@ -16,16 +16,10 @@ const WEBHOOK: &str = "failed to set the images: failed calling webhook \"check.
 fn told(outcome: Outcome, message: &str) -> World {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     world.edit(|spec| spec.deadline_seconds = Some(45));
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1"]);
     world.answer_saying("m1", outcome, message);
     world.decide();
     world
-}
-
-fn alert(world: &World, kind: AlertKind) -> Alert {
-    alerts(&world.state, &world.inputs()).into_iter().find(|alert| alert.kind == kind).unwrap()
 }
 
 #[test]
@@ -52,7 +46,7 @@ fn while_members_go_back_and_the_day_after_the_cause_is_still_told() {
     let back = "Deployment shop/checkout is as it was before";
     assert_eq!(world.message(), format!("{back}: {cause}; {remedy}"));
     assert_eq!(world.state.history.runs[0].reason, cause);
-    let told = alert(&world, AlertKind::RolledBack);
+    let told = world.alert(AlertKind::RolledBack);
     assert_eq!(told.summary, format!("rollout checkout: {back}"));
     let next = "Not rolled out again: app=shop:v2. Next: kubectl clusterrollout explain checkout";
     assert_eq!(told.description, format!("{cause}. {next}"));
@@ -99,7 +93,7 @@ fn semantics_44_an_abort_keeps_the_persons_reason_and_the_trouble_that_the_run_w
     let because = format!("aborted by alice (a selector can't change), while m1 refused the change: {FIXED}");
     assert_eq!(world.state.history.runs[0].reason, because);
     assert!(world.message().contains(&because), "{}", world.message());
-    assert!(alert(&world, AlertKind::RolledBack).description.starts_with(&because));
+    assert!(world.alert(AlertKind::RolledBack).description.starts_with(&because));
 }
 
 #[test]
@@ -116,7 +110,7 @@ fn semantics_30_what_could_not_be_taken_back_is_named_with_what_it_may_still_run
     );
     assert_eq!((world.reason(), world.message()), ("RollbackIncomplete", told));
     let summary = "rollout checkout: the change of Deployment shop/checkout could not be taken back everywhere";
-    assert_eq!(alert(&world, AlertKind::RollbackIncomplete).summary, summary);
+    assert_eq!(world.alert(AlertKind::RollbackIncomplete).summary, summary);
 }
 
 #[test]

@@ -126,9 +126,7 @@ fn semantics_48_no_payload_is_a_reason_of_pending_and_a_pause_is_idle() {
 #[test]
 fn semantics_48_an_invalid_object_is_not_accepted_and_its_run_takes_no_step() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1"]);
     world.edit(|spec| spec.steps = "[{setWeight: 101}]".to_owned());
     world.answer("m1", Outcome::Healthy);
     assert_eq!(
@@ -225,19 +223,13 @@ fn semantics_45_the_status_names_at_most_50_clusters_and_the_worst_first() {
         Spec::selecting("[{setWeight: 100}]").with(|spec| spec.max_concurrency = Some("100".to_owned())),
     );
     while !world.assigned().is_empty() {}
-    for number in 1..=80 {
-        world.answer(&format!("m{number:02}"), Outcome::Observed);
-    }
+    world.all_answer(&world.member_names(), Outcome::Observed);
     world.answer_saying("m77", Outcome::Refused, "no");
     world.answer_saying("m78", Outcome::WorkloadMissing, "gone");
     world.silence("m79");
     world.silence("m80");
-    let clusters = |world: &World| {
-        let name = |cluster: crds::ClusterStatus| format!("{} {}: {}", cluster.name, cluster.state, cluster.message);
-        world.summary().status.clusters.into_iter().map(name).collect::<Vec<_>>()
-    };
     assert_eq!(
-        clusters(&world),
+        world.clusters(),
         [
             "m78 WorkloadMissing: gone",
             "m77 Refused: no",
@@ -248,7 +240,7 @@ fn semantics_45_the_status_names_at_most_50_clusters_and_the_worst_first() {
     for number in 1..=80 {
         world.silence(&format!("m{number:02}"));
     }
-    assert_eq!(clusters(&world).len(), MAX_CLUSTERS_IN_STATUS);
+    assert_eq!(world.clusters().len(), MAX_CLUSTERS_IN_STATUS);
 }
 
 #[test]

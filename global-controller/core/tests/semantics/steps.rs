@@ -72,9 +72,7 @@ fn semantics_09_a_pause_begins_when_the_whole_wave_is_healthy_and_lasts_to_the_m
             .with(|spec| spec.max_concurrency = Some("2".to_owned())),
         &["m1", "m2", "m3"],
     );
-    world.decide();
-    world.all_answer(&["m1", "m2"], Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1", "m2"]);
     world.answer("m1", Outcome::Healthy);
     world.advance(100);
     world.decide();

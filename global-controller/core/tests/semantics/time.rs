@@ -11,16 +11,13 @@ fn applying(deadline_seconds: Option<i64>) -> World {
         spec.rollback = Some("{mode: Manual}".to_owned());
     });
     let mut world = World::new(spec, &["m1", "m2"]);
-    world.decide();
-    world.answer("m1", Outcome::Observed);
-    world.decide();
+    world.tell_to_apply(&["m1"]);
     world
 }
 
 #[test]
 fn semantics_39_time_in_decisions_never_runs_back() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     let decided_at = world.state.header.decided_at;
     world.now = START - 3_600_000;
     world.edit(|spec| spec.paused = true);
@@ -33,8 +30,7 @@ fn semantics_39_time_in_decisions_never_runs_back() {
 
 #[test]
 fn semantics_39_a_decision_that_changes_nothing_is_none() {
-    let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    world.rest();
+    let mut world = World::in_first_pause();
     let (decisions, decided_at) = (world.state.header.decisions, world.state.header.decided_at);
     world.advance(59);
     world.decide();
@@ -98,9 +94,7 @@ fn semantics_32_manual_no_further_member_is_touched_while_one_is_past_its_deadli
         spec.rollback = Some("{mode: Manual}".to_owned());
     });
     let mut world = World::fleet(3, spec);
-    world.decide();
-    world.all_answer(&["m01", "m02", "m03"], Outcome::Observed);
-    assert_eq!(world.assigned().len(), 2);
+    assert_eq!(world.tell_to_apply(&["m01", "m02", "m03"]).len(), 2);
     world.advance(30);
     world.answer("m02", Outcome::Healthy);
     assert_eq!(world.assigned(), [""; 0]);

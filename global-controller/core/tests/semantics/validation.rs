@@ -25,7 +25,7 @@ fn parse(yaml: &str) -> Result<Rollout, Vec<Problem>> {
 }
 
 /// Fields that are wrong with a spec of one target, as changed.
-fn wrong(edit: impl FnOnce(&mut Spec)) -> Vec<String> {
+pub fn wrong(edit: impl FnOnce(&mut Spec)) -> Vec<String> {
     match Spec::new(&["m1"], "[{setWeight: 100}]").with(edit).validate() {
         Ok(_) => Vec::new(),
         Err(problems) => problems.into_iter().map(|problem| problem.field).collect(),

@@ -128,10 +128,18 @@ impl World {
         self.reports.insert(member.to_owned(), report);
     }
 
-    pub fn all_answer(&mut self, members: &[&str], outcome: Outcome) {
+    pub fn all_answer(&mut self, members: &[impl AsRef<str>], outcome: Outcome) {
         for member in members {
-            self.answer(member, outcome);
+            self.answer(member.as_ref(), outcome);
         }
+    }
+
+    /// Has these members observed, and decides on their answers: as many as may be are told to apply. Returns what that
+    /// decision has assigned.
+    pub fn tell_to_apply(&mut self, members: &[impl AsRef<str>]) -> Vec<String> {
+        self.decide();
+        self.all_answer(members, Outcome::Observed);
+        self.assigned()
     }
 
     /// The agent does as it is told and says so; true if that is news.

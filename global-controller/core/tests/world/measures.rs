@@ -1,7 +1,5 @@
 //! A fake Prometheus: it answers what a test says, and that all is well otherwise.
 
-use std::collections::BTreeMap;
-
 use crds::GateMode;
 use rollout_core::{Answer, Ask, DefaultRate, GateSettings, Millis, Sample, SampleKey, measurements_due};
 
@@ -12,15 +10,13 @@ pub fn unconfigured(mode: GateMode) -> GateSettings {
     let query = |text: &str| text.parse().expect("a template");
     GateSettings {
         when_unconfigured: mode,
-        sources: Vec::new(),
-        namespaces: BTreeMap::new(),
-        allowed_origins: Vec::new(),
         success_rate: DefaultRate {
             minimum: "99.5%".parse().expect("a percentage"),
             good: query("good{cluster=\"{{cluster}}\"}[{{window}}]"),
             total: query("total{cluster=\"{{cluster}}\"}[{{window}}]"),
             min_requests: 100,
         },
+        ..GateSettings::default()
     }
 }
 

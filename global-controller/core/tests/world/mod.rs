@@ -15,15 +15,16 @@ mod recovery;
 mod render;
 mod replay;
 mod spec;
+pub mod stories;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, Fence, GateMode, RolloutAssignment, RolloutAssignmentStatus};
 use rollout_core::{
-    ActionFacts, Answer, Claims, Command, Decision, DesiredState, GateSettings, HeardAlerts, Inputs, Map, MemberFacts,
-    Millis, Problem, Reachability, Rollout, RolloutState, SampleKey, Samples, Summary, WaitingOn, decide, summarize,
-    waiting_on,
+    ActionFacts, Alert, AlertKind, Answer, Claims, Command, ConditionFact, Decision, DesiredState, GateSettings,
+    HeardAlerts, Inputs, Map, MemberFacts, Millis, Problem, Reachability, Rollout, RolloutState, SampleKey, Samples,
+    Summary, WaitingOn, alerts, decide, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -137,6 +138,14 @@ impl World {
         Self::new(spec, &names.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
+    /// A world of m1 and m2, in which m1 is updated and its pause of 60 s has just begun.
+    pub fn in_first_pause() -> Self {
+        let mut world = Self::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
+        world.rest();
+        assert_eq!(world.reason(), "Pause");
+        world
+    }
+
     // The hub.
 
     pub fn edit(&mut self, edit: impl FnOnce(&mut Spec)) {
@@ -161,6 +170,16 @@ impl World {
         };
         self.members.insert(member.to_owned(), facts);
         self.agents.entry(member.to_owned()).or_default();
+    }
+
+    pub fn member_names(&self) -> Vec<String> {
+        self.members.keys().cloned().collect()
+    }
+
+    pub fn label(&mut self, member: &str, key: &str, value: &str) {
+        if let Some(facts) = self.members.get_mut(member) {
+            facts.labels.insert(key.to_owned(), value.to_owned());
+        }
     }
 
     pub fn delete_member(&mut self, member: &str) {
@@ -342,6 +361,29 @@ impl World {
         self.summary().status.phase.unwrap()
     }
 
+    pub fn condition(&self, kind: &str) -> ConditionFact {
+        self.summary().conditions.into_iter().find(|condition| condition.kind == kind).unwrap()
+    }
+
+    pub fn alerts(&self) -> Vec<Alert> {
+        alerts(&self.state, &self.inputs())
+    }
+
+    pub fn alert(&self, kind: AlertKind) -> Alert {
+        self.alerts().into_iter().find(|alert| alert.kind == kind).unwrap()
+    }
+
+    /// The image that each member runs, in the order of their names.
+    pub fn running(&self) -> Vec<String> {
+        self.agents.values().map(|agent| agent.runs.as_ref().unwrap()["app"].clone()).collect()
+    }
+
+    /// Name, state and message of each cluster that needs attention.
+    pub fn clusters(&self) -> Vec<String> {
+        let text = |cluster: crds::ClusterStatus| format!("{} {}: {}", cluster.name, cluster.state, cluster.message);
+        self.summary().status.clusters.into_iter().map(text).collect()
+    }
+
     /// State and message of a member among the clusters that need attention; empty when it is not among them.
     pub fn state_of(&self, member: &str) -> String {
         let clusters = self.summary().status.clusters;
@@ -360,4 +402,9 @@ impl World {
             .map(|(member, _)| member.clone())
             .collect()
     }
+}
+
+/// The events with this reason among the lines of decisions.
+pub fn events(lines: &[String], reason: &str) -> Vec<String> {
+    lines.iter().filter(|line| line.contains(&format!(" {reason}: "))).cloned().collect()
 }

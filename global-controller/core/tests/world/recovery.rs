@@ -43,6 +43,13 @@ impl World {
         self.restore(Backup { state, assignments: Map::new(), reports: Map::new(), claims });
     }
 
+    /// Loses the store, has the members that are heard tell what they have, and comes to rest.
+    pub fn lose_and_adopt(&mut self) -> Vec<String> {
+        self.lose_store();
+        self.upload_all();
+        self.rest()
+    }
+
     /// The store is as it was, and the members are asked what they have.
     pub fn restore(&mut self, backup: Backup) {
         let Backup { state, assignments, reports, claims } = backup;
@@ -69,7 +76,7 @@ impl World {
 
     /// All members that are heard tell what they were told.
     pub fn upload_all(&mut self) {
-        for member in self.members.keys().cloned().collect::<Vec<_>>() {
+        for member in self.member_names() {
             if self.members[&member].reachable == rollout_core::Reachability::Reachable {
                 self.upload(&member);
             }

@@ -49,6 +49,11 @@ impl World {
         self.replays.decider = Some((decider, inputs, again.state));
     }
 
+    /// True if the decider would look only at those who report next.
+    pub fn decider_remembers(&self) -> bool {
+        self.replays.decider.as_ref().is_some_and(|(decider, ..)| decider.remembers())
+    }
+
     /// Checks that the decision can be replayed from its record. To be called before the decision is committed, under
     /// `fence`.
     pub fn check_replay(&mut self, decision: &Decision, fence: Fence) {

@@ -6,7 +6,7 @@ use crds::ClusterScopeRollout;
 use rollout_core::{Problem, Rollout, validate};
 
 /// The fields that tests change; everything else of the object is always the same.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Spec {
     pub targets: Vec<String>,
     /// The selector as YAML, for example `{matchLabels: {env: prod}}`.
@@ -46,8 +46,6 @@ pub struct Spec {
     pub enforce: bool,
     pub history_limit: Option<i64>,
     pub generation: i64,
-    /// metadata.uid: another one is another object of the same name.
-    pub uid: String,
 }
 
 impl Spec {
@@ -55,29 +53,11 @@ impl Spec {
     pub fn new(targets: &[&str], steps: &str) -> Self {
         Self {
             targets: targets.iter().map(|name| (*name).to_owned()).collect(),
-            selector: None,
             image: Some("v2".to_owned()),
-            if_missing: None,
-            workload: None,
-            manifests: None,
-            force_conflicts: false,
             steps: steps.to_owned(),
-            overrides: None,
-            soak_seconds: None,
-            max_concurrency: None,
-            order: None,
-            deadline_seconds: None,
-            max_failures: None,
-            tolerance: None,
-            max_unreachable: None,
-            min_ready_seconds: None,
-            rollback: None,
-            analysis: None,
-            paused: false,
             enforce: true,
-            history_limit: None,
             generation: 1,
-            uid: "11e8-b0a7".to_owned(),
+            ..Self::default()
         }
     }
 
@@ -105,12 +85,12 @@ impl Spec {
         let mut text = format!(
             "apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
-metadata: {{name: checkout, uid: {}, generation: {}, creationTimestamp: '2025-12-31T23:59:00Z'}}
+metadata: {{name: checkout, uid: 11e8-b0a7, generation: {}, creationTimestamp: '2025-12-31T23:59:00Z'}}
 spec:
   targetClusters: {:?}
   paused: {}
 ",
-            self.uid, self.generation, self.targets, self.paused
+            self.generation, self.targets, self.paused
         );
         let mut line = |name: &str, value: Option<String>| {
             if let Some(value) = value {

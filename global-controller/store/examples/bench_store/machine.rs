@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use e2e::process::processor_seconds;
+use e2e::process::{processor_seconds, resident_kibibytes};
 
 /// Threads of this store begin with it; what they do is the server's work and not its callers'.
 const STORE_THREADS: &str = "store-";
@@ -35,11 +35,7 @@ pub fn store_threads_time() -> Result<Duration> {
 
 /// Resident memory of a process in bytes.
 pub fn resident_bytes(id: u32) -> Result<u64> {
-    let path = format!("/proc/{id}/status");
-    let status = fs::read_to_string(&path).with_context(|| format!("failed to read '{path}'"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    let kib: u64 = line.trim().trim_end_matches("kB").trim().parse().context("VmRSS is no number")?;
-    Ok(kib * 1024)
+    Ok(resident_kibibytes(id)? * 1024)
 }
 
 /// Bytes that a folder takes on the disk.

@@ -28,27 +28,15 @@ mod side;
 mod watchers;
 
 use std::path::Path;
-use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 
 use crate::plan::Plan;
 
 /// Child processes end with the thread that started them, and this is the one that lives as long as the program: all
 /// of them are started from here, never from a task.
-fn main() -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_multi_thread().thread_name("load").enable_all().build();
-    let done = runtime.context("failed to start the runtime").and_then(|runtime| runtime.block_on(run()));
-    match done {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn run() -> Result<ExitCode> {
+#[tokio::main]
+async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {

@@ -1,6 +1,5 @@
 //! The whole run: every measure, ours and etcd in turn.
 
-use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
@@ -66,7 +65,7 @@ impl Bench<'_> {
 }
 
 /// Runs everything.
-pub async fn run(plan: &Plan) -> Result<ExitCode> {
+pub async fn run(plan: &Plan) -> Result<()> {
     let begun = Instant::now();
     let root = tempfile::Builder::new().prefix("bench-store-").tempdir()?;
     let mut report = Report::default();
@@ -97,7 +96,7 @@ pub async fn run(plan: &Plan) -> Result<ExitCode> {
     million::run(plan, root.path(), &mut report).await?;
     notes(&mut report, begun.elapsed().as_secs());
     report.finish(&plan.out)?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn notes(report: &mut Report, seconds: u64) {

@@ -42,35 +42,18 @@ impl Plan {
         let quick = std::env::var("QUICK").is_ok_and(|value| value == "1");
         let default = if quick { "target/bench/store.json" } else { "docs/bench/store.json" };
         let out = std::env::var_os("OUT").map_or_else(|| PathBuf::from(default), PathBuf::from);
-        let plan = if quick {
-            Self {
-                out,
-                etcd,
-                pairs: 1,
-                window: Duration::from_secs(2),
-                warm_up: Duration::from_millis(500),
-                settle: Duration::from_millis(500),
-                range_keys: 100_000,
-                fanouts: 100,
-                watchers: 2_000,
-                kills: 5,
-                puts: 200_000,
-            }
-        } else {
-            Self {
-                out,
-                etcd,
-                pairs: 5,
-                window: Duration::from_secs(3),
-                warm_up: Duration::from_millis(500),
-                settle: Duration::from_millis(500),
-                range_keys: 100_000,
-                fanouts: 200,
-                watchers: 800,
-                kills: 50,
-                puts: 1_000_000,
-            }
-        };
-        Ok(plan)
+        Ok(Self {
+            out,
+            etcd,
+            pairs: if quick { 1 } else { 5 },
+            window: Duration::from_secs(if quick { 2 } else { 3 }),
+            warm_up: Duration::from_millis(500),
+            settle: Duration::from_millis(500),
+            range_keys: 100_000,
+            fanouts: if quick { 100 } else { 200 },
+            watchers: if quick { 2_000 } else { 800 },
+            kills: if quick { 5 } else { 50 },
+            puts: if quick { 200_000 } else { 1_000_000 },
+        })
     }
 }

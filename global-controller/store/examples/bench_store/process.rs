@@ -35,26 +35,20 @@ impl Process {
     pub fn child(&mut self) -> &mut Child {
         &mut self.child
     }
+}
 
-    /// `kill -9`, at once; waits until it is gone.
-    pub fn kill(&mut self) {
+impl Drop for Process {
+    fn drop(&mut self) {
         // It fails when the child has ended by itself, and then there is nothing to do.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 fn has_setpriv() -> bool {
     static FOUND: OnceLock<bool> = OnceLock::new();
     *FOUND.get_or_init(|| {
-        let tried = Command::new("setpriv").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-        let found = tried.is_ok_and(|status| status.success());
+        let found = e2e::process::find_on_path("setpriv").is_some();
         if !found {
             eprintln!(
                 "note: setpriv (util-linux) is not installed; if this program is ended with kill -9, its \

@@ -2,7 +2,6 @@
 
 use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 use federated_store::{Config, JournalLimits, ReplicaConfig, Store};
 use mutual_tls::{Credentials, Identity, Role};
 use serde::{Deserialize, Serialize};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +21,6 @@ use crate::{load, service};
 pub const SPEC: &str = "replica.json";
 /// The port of a replica that was just killed may be taken for a moment.
 const PATIENCE: Duration = Duration::from_secs(10);
-const BACKLOG: u32 = 1_024;
 
 /// The configuration of a replica.
 #[derive(Clone, Serialize, Deserialize)]
@@ -105,9 +103,7 @@ async fn listen(spec: &Spec) -> Result<TcpListener> {
     let address = spec.address()?;
     let give_up = Instant::now() + PATIENCE;
     loop {
-        let socket = TcpSocket::new_v4()?;
-        socket.set_reuseaddr(true)?;
-        match socket.bind(address).and_then(|()| socket.listen(BACKLOG)) {
+        match TcpListener::bind(address).await {
             Ok(listener) => return Ok(listener),
             Err(error) if Instant::now() > give_up => return Err(error).context("failed to listen"),
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -116,7 +112,7 @@ async fn listen(spec: &Spec) -> Result<TcpListener> {
 }
 
 /// A child process. It says on its output whether it leads, and ends when its input does.
-pub async fn run(folder: &Path) -> Result<ExitCode> {
+pub async fn run(folder: &Path) -> Result<()> {
     let spec: Spec = serde_json::from_slice(&std::fs::read(folder.join(SPEC))?)?;
     let mut commands = lines();
     let running = Running::start(&spec).await?;
@@ -134,11 +130,11 @@ pub async fn run(folder: &Path) -> Result<ExitCode> {
         tokio::select! {
             changed = leadership.changed() => changed.context("the store ended")?,
             command = commands.recv() => {
-                let Some(command) = command else { return Ok(ExitCode::SUCCESS) };
+                let Some(command) = command else { return Ok(()) };
                 match command.split(' ').collect::<Vec<_>>().as_slice() {
                     ["close"] => {
                         running.close().await;
-                        return Ok(ExitCode::SUCCESS);
+                        return Ok(());
                     }
                     ["load", puts, clients] => {
                         let handles = [Handle::Store(running.store.clone())];

@@ -65,10 +65,6 @@ impl Report {
 
     /// Prints the table and writes the JSON.
     pub fn finish(&self, out: &Path) -> Result<()> {
-        write(&self.print(), out)
-    }
-
-    fn print(&self) -> Vec<Line> {
         println!();
         println!(
             "{:<24} {:<11} {:>9} {:>14} {:>14} {:>8} {:>6}",
@@ -91,7 +87,7 @@ impl Report {
         for note in &self.notes {
             println!("{note}");
         }
-        lines
+        write(&lines, out)
     }
 }
 

@@ -1,12 +1,11 @@
 //! The service of a replica of ours for network clients, beside the routes that its peers call: as little as an honest
 //! service can do. Callers show a replica's certificate; one request is one operation, as in gRPC.
 
+use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use axum::{Extension, Router};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use federated_store::{MAX_TXN_BYTES, Store, TxnOutcome};
 use futures::StreamExt as _;
@@ -36,47 +35,37 @@ pub fn router(store: Store) -> Router {
         .with_state(store)
 }
 
-struct Failure(StatusCode, String);
-
-impl IntoResponse for Failure {
-    fn into_response(self) -> Response {
-        (self.0, self.1).into_response()
-    }
-}
+type Failure = (StatusCode, String);
 
 #[allow(clippy::needless_pass_by_value, reason = "it is made for map_err")]
 fn unfit(error: impl std::error::Error) -> Failure {
-    Failure(StatusCode::BAD_REQUEST, error.to_string())
+    (StatusCode::BAD_REQUEST, error.to_string())
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is made for map_err")]
 fn failed(error: impl std::error::Error) -> Failure {
-    Failure(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-async fn admit(peer: &Peer, request: Request) -> Result<Bytes, Failure> {
-    if peer.role != Role::Replica {
-        return Err(Failure(StatusCode::FORBIDDEN, format!("'{}' is no replica", peer.name)));
+async fn admit(request: Request) -> Result<Bytes, Failure> {
+    if request.extensions().get::<Peer>().is_none_or(|peer| peer.role != Role::Replica) {
+        return Err((StatusCode::FORBIDDEN, "the caller is no replica".to_owned()));
     }
     to_bytes(request.into_body(), MAX_TXN_BYTES).await.map_err(unfit)
 }
 
 /// Answers a committed revision in 8 bytes; anything else is a conflict, which no load here asks for.
-async fn txn(
-    State(store): State<Store>,
-    Extension(peer): Extension<Peer>,
-    request: Request,
-) -> Result<Vec<u8>, Failure> {
-    let txn = Txn::decode(admit(&peer, request).await?).map_err(unfit)?;
+async fn txn(State(store): State<Store>, request: Request) -> Result<Vec<u8>, Failure> {
+    let txn = Txn::decode(admit(request).await?).map_err(unfit)?;
     let outcome = store.txn(txn.fence(), txn.when().to_vec(), txn.then().to_vec()).await.map_err(failed)?;
     match outcome {
         TxnOutcome::Committed { revision } => Ok(revision.to_le_bytes().to_vec()),
-        other => Err(Failure(StatusCode::CONFLICT, format!("{other:?}"))),
+        other => Err((StatusCode::CONFLICT, format!("{other:?}"))),
     }
 }
 
-async fn get(State(store): State<Store>, Extension(peer): Extension<Peer>, request: Request) -> Result<Bytes, Failure> {
-    let body = admit(&peer, request).await?;
+async fn get(State(store): State<Store>, request: Request) -> Result<Bytes, Failure> {
+    let body = admit(request).await?;
     let key = std::str::from_utf8(&body).map_err(unfit)?;
     let Some(found) = store.get(key).await.map_err(failed)? else { return Ok(Bytes::new()) };
     let mut answer = BytesMut::with_capacity(8 + found.value.len());
@@ -85,12 +74,8 @@ async fn get(State(store): State<Store>, Extension(peer): Extension<Peer>, reque
     Ok(answer.freeze())
 }
 
-async fn range(
-    State(store): State<Store>,
-    Extension(peer): Extension<Peer>,
-    request: Request,
-) -> Result<Vec<u8>, Failure> {
-    let mut reader = Reader::new(admit(&peer, request).await?);
+async fn range(State(store): State<Store>, request: Request) -> Result<Vec<u8>, Failure> {
+    let mut reader = Reader::new(admit(request).await?);
     let limit = reader.u32("limit").map_err(unfit)?;
     let prefix = reader.text("prefix", MAX_KEY).map_err(unfit)?;
     let after = reader.text("after", MAX_KEY).map_err(unfit)?;
@@ -110,12 +95,8 @@ async fn range(
 }
 
 /// Each chunk of the answer is one value. The answer's head is sent when the watch is in place.
-async fn watch(
-    State(store): State<Store>,
-    Extension(peer): Extension<Peer>,
-    request: Request,
-) -> Result<Body, Failure> {
-    let body = admit(&peer, request).await?;
+async fn watch(State(store): State<Store>, request: Request) -> Result<Body, Failure> {
+    let body = admit(request).await?;
     let prefix = std::str::from_utf8(&body).map_err(unfit)?;
     let from = store.range(prefix, None, 1).await.map_err(failed)?.revision;
     let values = values(store.watch(prefix, from)).map(Ok::<_, std::convert::Infallible>);

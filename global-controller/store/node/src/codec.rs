@@ -54,12 +54,6 @@ impl Reader {
         Ok(self.rest.get_u8())
     }
 
-    /// Two bytes.
-    pub fn u16(&mut self, field: &'static str) -> Result<u16, Error> {
-        self.need(field, 2)?;
-        Ok(self.rest.get_u16_le())
-    }
-
     /// Four bytes.
     pub fn u32(&mut self, field: &'static str) -> Result<u32, Error> {
         self.need(field, 4)?;
@@ -79,6 +73,12 @@ impl Reader {
             1 => Ok(true),
             found => Err(Error::Unknown { field, found: found.into() }),
         }
+    }
+
+    /// A byte that names the version of an encoding, which must be the `known` one.
+    pub(crate) fn version(&mut self, field: &'static str, known: u8) -> Result<(), Error> {
+        let found = self.u8(field)?;
+        if found == known { Ok(()) } else { Err(Error::Unknown { field, found: found.into() }) }
     }
 
     /// A four-byte count of at most `bound`.
@@ -128,11 +128,6 @@ impl Writer {
     /// One byte.
     pub fn u8(&mut self, value: u8) {
         self.buffer.put_u8(value);
-    }
-
-    /// Two bytes.
-    pub fn u16(&mut self, value: u16) {
-        self.buffer.put_u16_le(value);
     }
 
     /// Four bytes.

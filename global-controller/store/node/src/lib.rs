@@ -32,7 +32,7 @@ pub use config::Deviation;
 pub use config::{Config, SnapshotPolicy};
 pub use entry::{changes_membership, entry_bytes, read_entry, write_entry};
 pub use interface::{Input, Outputs, ReplicaView, SnapshotOrder};
-pub use log::{Batch, DurableLog, MemoryLog};
+pub use log::Batch;
 pub use membership::change::{MembershipChange, MembershipOutcome, Refusal};
 pub use membership::leader::Progress;
 pub use membership::{MAX_MEMBERS, MAX_NAME_BYTES, MAX_RETIRED, MAX_URL_BYTES, Membership, ReplicaInfo, Role};

@@ -1,5 +1,4 @@
-//! The Raft log: its retained part in memory, for `raft` to read, and the narrow interface of the engine that makes it
-//! durable.
+//! The Raft log: its retained part in memory, for `raft` to read, and the batches that make it durable.
 
 use std::collections::VecDeque;
 
@@ -25,15 +24,6 @@ pub struct Batch {
     /// Set when something waits for this batch. A batch that only moves the commit index needs no flush: a commit
     /// index that falls back is found again from the others, unless it commits a change of the membership.
     pub must_sync: bool,
-}
-
-/// The engine of the durable log.
-pub trait DurableLog {
-    /// An error while writing; the replica ends then, as it can no longer tell what is on its disk.
-    type Error: std::error::Error + Send + Sync + 'static;
-
-    /// Writes the batches in order and returns once all that must be flushed are, with as few flushes as it can.
-    fn write(&mut self, batches: &[Batch]) -> Result<(), Self::Error>;
 }
 
 /// The retained part of the log in memory, for `raft` to read.
@@ -179,8 +169,6 @@ pub(crate) fn to_raft_snapshot(meta: &SnapshotMeta) -> Snapshot {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use super::*;
     use crate::membership::{Membership, ReplicaInfo};
 

@@ -89,7 +89,7 @@ impl PeerMessage {
     /// Reads and checks a message that `from` sent to `to`.
     pub fn decode(bytes: Bytes, from: u64, to: u64) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        check_version(&mut reader)?;
+        reader.version("message version", ENCODING_VERSION)?;
         let mut message = Message::default();
         message.set_msg_type(kind(reader.u8("kind")?)?);
         message.from = from;
@@ -121,11 +121,6 @@ impl PeerMessage {
     pub fn carries_entries(&self) -> bool {
         self.0.get_msg_type() == MessageType::MsgAppend && !self.0.get_entries().is_empty()
     }
-
-    /// The sender's Raft id.
-    pub fn from(&self) -> u64 {
-        self.0.from
-    }
 }
 
 impl SnapshotMessage {
@@ -143,7 +138,7 @@ impl SnapshotMessage {
     /// Reads and checks an announcement that `from` sent to `to`.
     pub fn decode(bytes: Bytes, from: u64, to: u64) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        check_version(&mut reader)?;
+        reader.version("message version", ENCODING_VERSION)?;
         let term = reader.u64("term")?;
         let position = Position { term: reader.u64("snapshot term")?, index: reader.u64("snapshot index")? };
         let membership = Membership::decode(&mut reader)?;
@@ -168,13 +163,6 @@ impl SnapshotMessage {
     /// The last entry and the membership that the snapshot covers.
     pub fn meta(&self) -> &SnapshotMeta {
         &self.1
-    }
-}
-
-fn check_version(reader: &mut Reader) -> Result<(), codec::Error> {
-    match reader.u8("message version")? {
-        ENCODING_VERSION => Ok(()),
-        found => Err(codec::Error::Unknown { field: "message version", found: found.into() }),
     }
 }
 

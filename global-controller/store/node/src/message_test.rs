@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use proptest::prelude::*;
 use raft::eraftpb::EntryType;
 
@@ -60,7 +58,7 @@ fn a_membership_change_that_means_nothing_is_refused_and_never_parsed_by_raft() 
 fn the_sender_is_the_connections_and_not_the_messages() {
     let mut message = append(6, &[]);
     message.from = 77;
-    assert_eq!(through_the_wire(&message).unwrap().from(), 1);
+    assert_eq!(through_the_wire(&message).unwrap().0.from, 1);
 }
 
 #[test]

@@ -99,8 +99,6 @@ impl<S: AppliedState> Node<S> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use super::*;
 
     fn at(term: u64, index: u64) -> Position {

@@ -32,7 +32,8 @@ pub enum When {
 }
 
 impl When {
-    fn key(&self) -> &str {
+    /// The key that the condition is about.
+    pub fn key(&self) -> &str {
         match self {
             Self::Absent { key } | Self::At { key, .. } => key,
         }
@@ -211,10 +212,7 @@ impl Txn {
     /// Reads [`Txn::encode`]'s bytes and checks the limits again, as they may come from another replica.
     pub fn decode(bytes: Bytes) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        match reader.u8("transaction version")? {
-            ENCODING_VERSION => {}
-            found => return Err(codec::Error::Unknown { field: "transaction version", found: found.into() }.into()),
-        }
+        reader.version("transaction version", ENCODING_VERSION)?;
         let fenced = reader.flag("fence flag")?;
         let term = reader.u64("fence")?;
         let count = reader.count("conditions", MAX_OPERATIONS)?;

@@ -13,9 +13,7 @@ fn one_replica_acknowledges_nothing_before_its_disk_does() {
     cluster.elect();
     cluster.replicas.get_mut(&1).unwrap().flushing = false;
     cluster.propose(1, 7, "a");
-    for _ in 0..50 {
-        cluster.tick();
-    }
+    cluster.ticks(50);
     assert!(cluster.answers.is_empty(), "acknowledged before it was on disk");
     assert!(cluster.node(1).state().get("a").is_none());
     cluster.flush(1);
@@ -54,9 +52,7 @@ fn heartbeats_go_on_while_all_disks_hang() {
         replica.flushing = false;
     }
     cluster.propose(leader, 7, "a");
-    for _ in 0..200 {
-        cluster.tick();
-    }
+    cluster.ticks(200);
     assert_eq!(cluster.leaders(), vec![leader]);
     assert_eq!(cluster.node(leader).view().term, term, "a hanging disk caused an election");
 }
@@ -70,9 +66,7 @@ fn a_vote_is_not_given_before_it_is_on_disk() {
         replica.flushing = false;
     }
     cluster.sent.clear();
-    for _ in 0..100 {
-        cluster.tick();
-    }
+    cluster.ticks(100);
     let votes = cluster.sent.iter().filter(|sent| {
         matches!(sent.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse)
     });
@@ -93,9 +87,7 @@ fn a_leader_that_votes_alone_sends_nothing_of_its_term_before_the_term_is_on_dis
     cluster.start(1);
     cluster.replicas.get_mut(&1).unwrap().flushing = false;
     cluster.sent.clear();
-    for _ in 0..50 {
-        cluster.tick();
-    }
+    cluster.ticks(50);
     assert!(cluster.node(1).view().term > term, "it doesn't campaign");
     let of_next_term = |cluster: &Cluster| cluster.sent.iter().filter(|sent| sent.term > term).count();
     assert_eq!(of_next_term(&cluster), 0, "messages of a term left that isn't on disk");
@@ -160,9 +152,7 @@ fn a_proposal_of_a_deposed_leader_is_replaced_and_never_applied() {
     cluster.settle();
     assert!(cluster.is_committed(8));
     cluster.cut.clear();
-    for _ in 0..50 {
-        cluster.tick();
-    }
+    cluster.ticks(50);
     assert!(cluster.answers.contains(&(old, 7, ProposalOutcome::Replaced)), "{:?}", cluster.answers);
     for id in 1..=3 {
         assert!(cluster.node(id).state().get("lost").is_none());
@@ -199,14 +189,10 @@ fn a_read_on_a_leader_that_is_cut_off_is_not_served() {
     let old = cluster.elect();
     cluster.cut.insert(old);
     cluster.step(old, [Input::Read { id: 9 }]);
-    for _ in 0..100 {
-        cluster.tick();
-    }
+    cluster.ticks(100);
     assert!(cluster.reads.is_empty(), "a stale leader served a read");
     cluster.cut.clear();
-    for _ in 0..50 {
-        cluster.tick();
-    }
+    cluster.ticks(50);
     assert_eq!(cluster.reads, vec![(old, 9)], "the read is served once the replica is back");
 }
 
@@ -223,16 +209,12 @@ fn a_follower_that_missed_compacted_entries_catches_up_by_snapshot() {
     let (first, _) = cluster.node(leader).log_span();
     assert!(first > cluster.applied(behind).index + 1, "the log wasn't compacted");
     cluster.cut.clear();
-    for _ in 0..100 {
-        cluster.tick();
-    }
+    cluster.ticks(100);
     assert_eq!(cluster.applied(behind), cluster.applied(leader));
     assert!(cluster.node(behind).state().iter().eq(cluster.node(leader).state().iter()));
     cluster.crash(behind);
     cluster.start(behind);
-    for _ in 0..50 {
-        cluster.tick();
-    }
+    cluster.ticks(50);
     assert_eq!(cluster.applied(behind), cluster.applied(leader));
 }
 
@@ -253,9 +235,7 @@ fn semantics_39_a_replica_that_may_not_stand_hands_over_and_does_not_campaign_bu
     let mut cluster = Cluster::new(3, 1, NO_SNAPSHOTS);
     let off = cluster.elect();
     cluster.step(off, [Input::Stand(false)]);
-    for _ in 0..20 {
-        cluster.tick();
-    }
+    cluster.ticks(20);
     let second = cluster.elect();
     assert_ne!(second, off, "it handed over");
     cluster.crash(second);
@@ -263,9 +243,7 @@ fn semantics_39_a_replica_that_may_not_stand_hands_over_and_does_not_campaign_bu
     assert_ne!(third, off, "of those left it is the other one, with this one's vote");
     cluster.crash(third);
     let term = cluster.node(off).view().term;
-    for _ in 0..200 {
-        cluster.tick();
-    }
+    cluster.ticks(200);
     assert_eq!(cluster.node(off).view().term, term, "it began no election");
     cluster.step(off, [Input::Stand(true)]);
     cluster.start(second);

@@ -34,9 +34,7 @@ fn make(cluster: &mut Cluster, change: &MembershipChange) -> Membership {
         let leader = cluster.elect();
         cluster.membership_answers.clear();
         ask(cluster, leader, change.clone());
-        for _ in 0..10 {
-            cluster.tick();
-        }
+        cluster.ticks(10);
         match cluster.membership_answers.pop() {
             Some((_, _, MembershipOutcome::Applied(membership))) => return membership,
             Some((_, _, MembershipOutcome::Refused { reason })) => {
@@ -64,18 +62,12 @@ fn write(cluster: &mut Cluster, id: u64) {
     for _ in 0..400 {
         let leader = cluster.elect();
         cluster.propose(leader, id, &format!("k{id:04}"));
-        ticks(cluster, 5);
+        cluster.ticks(5);
         if cluster.is_committed(id) {
             return;
         }
     }
     panic!("write {id} was not acknowledged");
-}
-
-fn ticks(cluster: &mut Cluster, count: usize) {
-    for _ in 0..count {
-        cluster.tick();
-    }
 }
 
 fn keys(cluster: &Cluster, id: u64) -> usize {
@@ -89,18 +81,18 @@ fn a_learner_joins_with_nothing_and_catches_up_by_snapshot() {
         write(&mut cluster, id);
     }
     cluster.join(4);
-    ticks(&mut cluster, 100);
+    cluster.ticks(100);
     assert_eq!(keys(&cluster, 4), 0, "nobody knows it yet");
     let membership = make(&mut cluster, &add(4));
     assert_eq!(membership.role(4), Some(Role::Learner));
-    ticks(&mut cluster, 50);
+    cluster.ticks(50);
     assert_eq!(keys(&cluster, 4), 20);
     for id in 1..=4 {
         assert_eq!(cluster.node(id).membership(), &membership, "replica {id}");
         assert_eq!(cluster.node(id).state().membership(), &membership, "replica {id}");
     }
     write(&mut cluster, 20);
-    ticks(&mut cluster, 3);
+    cluster.ticks(3);
     assert_eq!(keys(&cluster, 4), 21);
 }
 
@@ -111,7 +103,7 @@ fn a_joining_replica_neither_campaigns_nor_votes() {
     let leader = cluster.elect();
     cluster.crash(leader);
     cluster.sent.clear();
-    ticks(&mut cluster, 200);
+    cluster.ticks(200);
     assert!(cluster.sent.iter().all(|message| message.from != 4), "it said something to somebody");
     // A candidate that believes it to be a voter gets no vote from it either.
     let mut vote = cluster.sent.iter().find(|sent| sent.get_msg_type() == MessageType::MsgRequestVote).unwrap().clone();
@@ -134,9 +126,9 @@ fn a_learner_is_promoted_only_when_it_has_caught_up() {
     let membership = make(&mut cluster, &promote(4));
     assert!(membership.voters.keys().eq(&[1, 2, 3, 4]));
     cluster.cut.insert(4);
-    ticks(&mut cluster, 30);
+    cluster.ticks(30);
     cluster.cut.clear();
-    ticks(&mut cluster, 30);
+    cluster.ticks(30);
     let leader = cluster.elect();
     cluster.crash((1..=3).find(|id| *id != leader).unwrap());
     write(&mut cluster, 1);
@@ -153,7 +145,7 @@ fn a_removed_leader_hands_over_and_the_others_go_on() {
     assert_ne!(second, first);
     write(&mut cluster, 2);
     let term = cluster.node(second).view().term;
-    ticks(&mut cluster, 300);
+    cluster.ticks(300);
     assert_eq!(cluster.node(second).view().term, term, "the removed replica disturbs the others");
     assert_eq!(cluster.node(first).membership().role(first), None, "it learned of its removal");
     assert!(keys(&cluster, first) <= 1, "it still gets what it has no right to");
@@ -184,7 +176,7 @@ fn a_leader_that_applies_its_own_removal_steps_down() {
         }
     }
     assert!(leads(&cluster), "the replica to be removed has the longer log, so only it can win");
-    ticks(&mut cluster, 5);
+    cluster.ticks(5);
     assert_eq!(cluster.node(gone).membership().role(gone), None);
     assert!(cluster.leaders().is_empty(), "it still leads");
     cluster.start(first);
@@ -219,7 +211,7 @@ fn three_replicas_become_five_and_three_again() {
         write_some(&mut cluster);
     }
     let written = write_some(&mut cluster);
-    ticks(&mut cluster, 20);
+    cluster.ticks(20);
     for id in 3..=5 {
         assert_eq!(keys(&cluster, id) as u64, written, "replica {id}");
         assert!(cluster.node(id).membership().voters.keys().eq(&[3, 4, 5]), "replica {id}");
@@ -261,7 +253,7 @@ fn a_removal_that_would_leave_no_majority_of_living_voters_is_refused() {
     let leader = cluster.elect();
     let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
     cluster.crash(others[0]);
-    ticks(&mut cluster, 40);
+    cluster.ticks(40);
     assert_eq!(refused(&mut cluster, remove(others[1])), Refusal::NoQuorum { heard: 1, voters: 2 });
     make(&mut cluster, &remove(others[0]));
     write(&mut cluster, 1);
@@ -277,7 +269,7 @@ fn a_change_of_a_deposed_leader_is_replaced_and_takes_no_effect() {
     cluster.elect();
     write(&mut cluster, 1);
     cluster.cut.clear();
-    ticks(&mut cluster, 50);
+    cluster.ticks(50);
     let replaced = MembershipOutcome::Refused { reason: Refusal::Replaced };
     assert_eq!(cluster.membership_answers, vec![(old, 1, replaced)]);
     for id in 1..=3 {
@@ -306,13 +298,13 @@ fn a_replica_that_restarts_in_the_middle_of_a_change_comes_to_the_same_membershi
         cluster.settle();
         cluster.replicas.get_mut(&crashed).unwrap().flushing = true;
         cluster.start(crashed);
-        ticks(&mut cluster, 100);
+        cluster.ticks(100);
         let leader = cluster.elect();
         if cluster.node(leader).membership().role(4).is_none() {
             make(&mut cluster, &add(4));
         }
         make(&mut cluster, &promote(4));
-        ticks(&mut cluster, 20);
+        cluster.ticks(20);
         for id in 1..=4 {
             let voters = cluster.node(id).membership().voters.keys();
             assert!(voters.eq(&[1, 2, 3, 4]), "replica {id}, crashed {crashed}");
@@ -327,7 +319,7 @@ fn changes_in_the_log_are_replayed_at_each_restart() {
     make(&mut cluster, &add(4));
     make(&mut cluster, &promote(4));
     make(&mut cluster, &remove(1));
-    ticks(&mut cluster, 20);
+    cluster.ticks(20);
     let wanted = cluster.node(2).membership().clone();
     for round in 0..2 {
         for id in 1..=4 {
@@ -339,7 +331,7 @@ fn changes_in_the_log_are_replayed_at_each_restart() {
             cluster.start(id);
         }
         write(&mut cluster, round);
-        ticks(&mut cluster, 20);
+        cluster.ticks(20);
         for id in 2..=4 {
             assert_eq!(cluster.node(id).membership(), &wanted, "replica {id}");
         }
@@ -357,15 +349,15 @@ fn a_replica_that_lags_follows_a_leader_that_joined_after_its_last_entry() {
         make(&mut cluster, &add(number));
         make(&mut cluster, &promote(number));
     }
-    ticks(&mut cluster, 20);
+    cluster.ticks(20);
     for id in [1, 2] {
         cluster.crash(id);
     }
     cluster.cut.clear();
-    ticks(&mut cluster, 300);
+    cluster.ticks(300);
     assert_eq!(cluster.leaders().len(), 1, "three of five voters are there");
     write(&mut cluster, 1);
-    ticks(&mut cluster, 20);
+    cluster.ticks(20);
     assert!(cluster.node(3).membership().voters.keys().eq(&[1, 2, 3, 4, 5]));
     assert_eq!(keys(&cluster, 3), 1);
 }
@@ -445,9 +437,9 @@ fn heal(cluster: &mut Cluster) {
         }
         cluster.flush(id);
     }
-    ticks(cluster, 400);
+    cluster.ticks(400);
     write(cluster, 1_000_000);
-    ticks(cluster, 20);
+    cluster.ticks(20);
 }
 
 fn check(cluster: &Cluster, seed: u64) -> usize {

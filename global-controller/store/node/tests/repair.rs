@@ -40,9 +40,7 @@ fn a_damaged_replica_does_not_help_one_into_office_that_lacks_what_it_acknowledg
     cluster.damage_and_start(follower);
     cluster.cut.clear();
     cluster.sent.clear();
-    for _ in 0..300 {
-        cluster.tick();
-    }
+    cluster.ticks(300);
     assert!(cluster.leaders().is_empty(), "elected without what was acknowledged");
     let votes = |sent: &store_node::Message| {
         let kinds = [MessageType::MsgRequestVoteResponse, MessageType::MsgRequestPreVoteResponse];
@@ -94,9 +92,7 @@ fn a_repair_that_is_interrupted_begins_again() {
     cluster.crash(follower);
     cluster.damage_and_start(follower);
     cluster.replicas.get_mut(&follower).unwrap().flushing = false;
-    for _ in 0..20 {
-        cluster.tick();
-    }
+    cluster.ticks(20);
     assert!(cluster.node(follower).is_repairing(), "nothing is made up for before it is on disk");
     cluster.crash(follower);
     cluster.replicas.get_mut(&follower).unwrap().flushing = true;
@@ -112,8 +108,6 @@ fn two_damaged_replicas_of_three_elect_nobody() {
     cluster.damage_and_start(leader);
     cluster.damage_and_start(follower);
     cluster.cut.clear();
-    for _ in 0..300 {
-        cluster.tick();
-    }
+    cluster.ticks(300);
     assert!(cluster.leaders().is_empty(), "{behind} lacks what was acknowledged, and nobody may vote for it");
 }

@@ -128,7 +128,6 @@ impl Read for SummingFile {
 pub(super) struct UnnamedFile {
     temporary: PathBuf,
     path: PathBuf,
-    finished: bool,
 }
 
 impl UnnamedFile {
@@ -141,11 +140,11 @@ impl UnnamedFile {
         name.push(format!(".{}.tmp", crate::unique::number()));
         let temporary = path.with_file_name(name);
         let file = File::create_new(&temporary).map_err(|source| Error::Io { path: temporary.clone(), source })?;
-        Ok((Self { temporary, path: path.to_owned(), finished: false }, file))
+        Ok((Self { temporary, path: path.to_owned() }, file))
     }
 
     /// Makes the file durable, reads it back from the disk, and gives it its name.
-    pub(super) fn finish(mut self, file: &File) -> Result<Summary, Error> {
+    pub(super) fn finish(self, file: &File) -> Result<Summary, Error> {
         let path = self.path.clone();
         let failed = |source: io::Error| match source.kind() {
             io::ErrorKind::AlreadyExists => Error::Exists { path: path.clone() },
@@ -154,17 +153,14 @@ impl UnnamedFile {
         file.sync_all().map_err(failed)?;
         let summary = Backup::read(&self.temporary)?.summary;
         files::publish_new(&self.temporary, &self.path).map_err(failed)?;
-        self.finished = true;
         Ok(summary)
     }
 }
 
 impl Drop for UnnamedFile {
     fn drop(&mut self) {
-        if !self.finished {
-            // What failed is reported already; what can't be removed keeps a name that says what it is.
-            let _ = fs::remove_file(&self.temporary);
-        }
+        // A finished file no longer has this name. What can't be removed keeps a name that says what it is.
+        let _ = fs::remove_file(&self.temporary);
     }
 }
 

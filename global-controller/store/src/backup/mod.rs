@@ -1,9 +1,8 @@
 //! Backups: the whole state as of one revision, in the form of a snapshot file that also says where it comes from.
 //!
-//! [`fetch`] takes one from a running store over mutual TLS, [`crate::Embedded::backup`] from within the process, and
-//! [`from_folder`] from the folder of a stopped replica. Each writes under a temporary name, makes the file durable,
-//! reads all of it back, and only then gives it its name; a file that exists is never replaced. [`crate::restore`]
-//! begins a new store from one.
+//! [`fetch`] takes one from a running store over mutual TLS, and [`from_folder`] from the folder of a stopped replica.
+//! Each writes under a temporary name, makes the file durable, reads all of it back, and only then gives it its name; a
+//! file that exists is never replaced. [`crate::restore`] begins a new store from one.
 
 mod file;
 mod folder;
@@ -22,7 +21,6 @@ pub use remote::fetch;
 pub(crate) use crate::disk::snapshot::Origin;
 
 use crate::disk::{identity, recover, snapshot};
-use crate::handle::{Embedded, ReadError};
 
 /// Origin, position and size of a backup, without its contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,9 +70,6 @@ pub enum Error {
     /// Bytes follow after the end.
     #[error("'{path}' is damaged: bytes follow after its end")]
     Trailing { path: PathBuf },
-    /// The store can't confirm what is current.
-    #[error("the store can't be read")]
-    Read(#[from] ReadError),
     /// No replica sent one.
     #[error("no replica sent a backup: {reasons}")]
     Unreachable { reasons: String },
@@ -102,22 +97,4 @@ pub enum Error {
     /// Work on another thread ended early.
     #[error("the work was stopped")]
     Stopped(#[from] tokio::task::JoinError),
-}
-
-impl Embedded {
-    /// Writes the state as it is now to a new file: everything that was acknowledged before the call is in it, and
-    /// nothing is there in part. `now_seconds` is noted in it.
-    pub async fn backup(&self, to: PathBuf, now_seconds: u64) -> Result<Summary, Error> {
-        let shared = self.shared();
-        shared.confirm(tokio::time::Instant::now() + crate::handle::READ_DEADLINE).await?;
-        // Keys and values are shared, so the copy is of pointers.
-        let table = shared.table.read().clone();
-        let origin = Origin {
-            cluster: shared.config.config.cluster.clone(),
-            replica: shared.config.own.id.clone(),
-            taken_seconds: now_seconds,
-        };
-        let journal = shared.layout.journal();
-        tokio::task::spawn_blocking(move || file::save(&to, &table, &origin, &journal)).await?
-    }
 }

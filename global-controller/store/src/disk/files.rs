@@ -37,6 +37,19 @@ pub(crate) fn make_folder(path: &Path) -> io::Result<()> {
     missing.into_iter().try_for_each(sync_folder_of)
 }
 
+/// The result of work on a file or folder that may be missing: `None` if it is.
+pub(crate) fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Removes a folder with all that is in it, if it is there.
+pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
+    if_there(fs::remove_dir_all(folder)).map(drop)
+}
+
 /// The empty path above a relative one is the current folder.
 fn is_there(path: &Path) -> bool {
     path.as_os_str().is_empty() || path.exists()

@@ -96,16 +96,15 @@ pub(crate) struct Identity {
 impl Identity {
     /// Reads the folder's identity and checks it, or makes one with a new incarnation.
     pub(crate) fn open(layout: &Layout, cluster: &str, id: &str, number: u64) -> Result<Self, Error> {
-        let identity = match fs::read(layout.identity()) {
-            Ok(bytes) => serde_json::from_slice::<Self>(&bytes)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+        let identity = match Self::peek(layout) {
+            Err(Error::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
                 refuse_used(layout)?;
                 let incarnation = crate::unique::number();
                 let identity = Self::new(cluster, id, number, incarnation);
                 identity.save(layout)?;
                 identity
             }
-            Err(error) => return Err(error.into()),
+            found => found?,
         };
         identity.check(cluster, id, number)?;
         Ok(identity)
@@ -124,9 +123,6 @@ impl Identity {
     }
 
     fn check(&self, cluster: &str, id: &str, number: u64) -> Result<(), Error> {
-        if self.format != FORMAT {
-            return Err(Error::Version { found: self.format });
-        }
         if self.cluster != cluster {
             return Err(Error::Cluster { found: self.cluster.clone(), wanted: cluster.to_owned() });
         }
@@ -163,9 +159,6 @@ fn refuse_used(layout: &Layout) -> Result<(), Error> {
 }
 
 fn first_in(folder: &Path) -> io::Result<Option<PathBuf>> {
-    match fs::read_dir(folder) {
-        Ok(mut entries) => Ok(entries.next().transpose()?.map(|entry| entry.path())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    let Some(mut entries) = files::if_there(fs::read_dir(folder))? else { return Ok(None) };
+    Ok(entries.next().transpose()?.map(|entry| entry.path()))
 }

@@ -1,6 +1,6 @@
 //! Rebuilding a replica from its folder, and refusing to when what lies there can't be trusted.
 
-use store_node::{Batch, DurableLog, Entry, HardState, Membership, Position, Repair, SnapshotMeta, Table};
+use store_node::{Batch, Entry, HardState, Membership, Position, Repair, SnapshotMeta, Table};
 use tokio_util::sync::CancellationToken;
 
 use super::repair::{self, Note};

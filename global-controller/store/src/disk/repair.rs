@@ -50,11 +50,7 @@ impl Note {
 
     /// The repair that has begun and not ended.
     pub(crate) fn read(layout: &Layout) -> io::Result<Option<Self>> {
-        let bytes = match fs::read(layout.repair()) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
+        let Some(bytes) = files::if_there(fs::read(layout.repair()))? else { return Ok(None) };
         let note: Self = serde_json::from_slice(&bytes)?;
         if note.format == FORMAT { Ok(Some(note)) } else { Err(io::Error::other("a repair note of an unknown format")) }
     }
@@ -68,10 +64,7 @@ impl Note {
 /// Moves the damaged log away, where it can be looked at until the next time; an empty one takes its place.
 pub(crate) fn set_log_aside(layout: &Layout) -> io::Result<()> {
     let aside = layout.root().join("log-damaged");
-    match fs::remove_dir_all(&aside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    files::remove_folder(&aside)?;
     files::publish(&layout.log(), &aside)?;
     files::make_folder(&layout.log())
 }
@@ -91,8 +84,6 @@ pub(crate) fn set_aside(files: &[SnapshotFile]) -> io::Result<()> {
 
 /// Ends a repair durably.
 pub(crate) fn finish(layout: &Layout) -> io::Result<()> {
-    match fs::remove_file(layout.repair()) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => File::open(layout.root())?.sync_all(),
-    }
+    files::if_there(fs::remove_file(layout.repair()))?;
+    File::open(layout.root())?.sync_all()
 }

@@ -6,14 +6,13 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::{Layout, snapshot};
+use super::{Layout, files, snapshot};
 
 /// A copy of a replica's folder, removed when it is dropped.
 pub(crate) struct Scratch {
     layout: Layout,
-    root: PathBuf,
 }
 
 impl Scratch {
@@ -21,13 +20,10 @@ impl Scratch {
     pub(crate) fn of(folder: &Path, place: &Path) -> io::Result<Self> {
         let original = Layout::at(&fs::canonicalize(folder)?);
         let root = place.join(format!("store-reading-{}", crate::unique::number()));
-        let scratch = Self { layout: Layout::new(&root)?, root };
+        let scratch = Self { layout: Layout::new(&root)? };
         copy_files(&original.log(), &scratch.layout.log())?;
         // Without the note, what is left in a folder in repair would be taken for a whole replica.
-        match fs::copy(original.repair(), scratch.layout.repair()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        files::if_there(fs::copy(original.repair(), scratch.layout.repair()))?;
         for file in snapshot::list(&original.snapshots())? {
             symlink(&file.path, snapshot::path_of(&scratch.layout.snapshots(), file.position))?;
         }
@@ -41,8 +37,8 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.root) {
-            tracing::warn!(%error, folder = %self.root.display(), "failed to remove a temporary folder");
+        if let Err(error) = fs::remove_dir_all(self.layout.root()) {
+            tracing::warn!(%error, folder = %self.layout.root().display(), "failed to remove a temporary folder");
         }
     }
 }

@@ -177,10 +177,7 @@ pub(crate) fn write(output: &mut impl Write, table: &Table, beside: Option<Besid
 
 /// Writes a file of the journal in pieces. One that this replica doesn't hold is left out; the backup's summary says so.
 fn write_journal(output: &mut impl Write, name: &str, path: &Path) -> Result<(), Error> {
-    let mut file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened?,
-    };
+    let Some(mut file) = files::if_there(File::open(path))? else { return Ok(()) };
     loop {
         let mut piece = Vec::with_capacity(BLOCK_BYTES);
         if Read::by_ref(&mut file).take(BLOCK_BYTES as u64).read_to_end(&mut piece)? == 0 {
@@ -326,8 +323,6 @@ fn read_keys(mut block: Reader, table: &mut Table) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use store_node::ReplicaInfo;
 
     use super::*;

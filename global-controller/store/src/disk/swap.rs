@@ -2,7 +2,6 @@
 //!
 //! They are for replicas whose folder nobody can touch while they are stopped, such as pods. Each step is one rename.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,7 +29,7 @@ pub(crate) fn take_next(folder: &Path) -> io::Result<()> {
     }
     if Identity::peek(&Layout::at(folder)).is_ok_and(|identity| identity.formation.is_none()) {
         // It never belonged to a store, as after a restore that is tried again: the folder before it is the one to keep.
-        remove(folder)?;
+        files::remove_folder(folder)?;
     }
     set_aside(folder)?;
     files::publish(&next(folder), folder)
@@ -42,22 +41,15 @@ pub(crate) fn set_aside(folder: &Path) -> io::Result<()> {
         return Ok(());
     }
     let previous = folder.with_added_extension("previous");
-    remove(&previous)?;
+    files::remove_folder(&previous)?;
     tracing::warn!(kept_in = %previous.display(), "this replica's folder is set aside");
     files::publish(folder, &previous)
 }
 
-/// Removes a folder, if it is there.
-pub(crate) fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    use std::fs;
+
     use super::*;
 
     #[test]

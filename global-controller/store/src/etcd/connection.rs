@@ -1,11 +1,12 @@
 //! The connection to the etcd's members: made once, in the background if they can't be reached yet.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{
     Certificate, Client, ConnectOptions, Error, Identity, KvClient, LeaseClient, TlsOptions, WatchClient,
 };
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -28,10 +29,10 @@ const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 /// Longest message of a watch: up to 1,000 revisions come in one. Beyond it the keys are read again.
 const MAX_EVENTS_BYTES: usize = 256 * 1024 * 1024;
 
-/// A connection to all members; requests go to any that is there.
-#[derive(Clone)]
+/// A connection to all members; requests go to any that is there. Until it is made, whoever asks for a client
+/// waits, also when the store is closed meanwhile.
 pub(super) struct Connection {
-    client: watch::Receiver<Option<Client>>,
+    client: Arc<SetOnce<Client>>,
 }
 
 impl Connection {
@@ -44,46 +45,32 @@ impl Connection {
             Ok(Err(error)) if is_final(&error) => return Err(OpenError::Etcd(Box::new(error))),
             Ok(Err(_)) | Err(_) => None,
         };
-        let connected = first.is_some();
-        let (sender, client) = watch::channel(first);
-        if !connected {
-            tokio::spawn(async move {
-                tokio::select! {
-                    () = closed.cancelled() => {}
-                    () = keep_trying(&endpoints, &options, &sender) => {}
-                }
-            });
+        let client = Arc::new(SetOnce::new_with(first));
+        if !client.initialized() {
+            tokio::spawn(closed.run_until_cancelled_owned(keep_trying(endpoints, options, Arc::clone(&client))));
         }
         Ok(Self { client })
     }
 
-    /// The client, once there is one; `None` when the store was closed before.
-    async fn client(&self) -> Option<Client> {
-        let mut client = self.client.clone();
-        // A sender that is gone has left its last word: the client, or nothing when it was told to stop.
-        let _ = client.wait_for(Option::is_some).await;
-        client.borrow().clone()
+    pub(super) async fn kv(&self) -> KvClient {
+        self.client.wait().await.kv_client().max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    pub(super) async fn kv(&self) -> Option<KvClient> {
-        Some(self.client().await?.kv_client().max_decoding_message_size(MAX_ANSWER_BYTES))
+    pub(super) async fn watch(&self) -> WatchClient {
+        self.client.wait().await.watch_client().max_decoding_message_size(MAX_EVENTS_BYTES)
     }
 
-    pub(super) async fn watch(&self) -> Option<WatchClient> {
-        Some(self.client().await?.watch_client().max_decoding_message_size(MAX_EVENTS_BYTES))
-    }
-
-    pub(super) async fn lease(&self) -> Option<LeaseClient> {
-        Some(self.client().await?.lease_client())
+    pub(super) async fn lease(&self) -> LeaseClient {
+        self.client.wait().await.lease_client()
     }
 }
 
-async fn keep_trying(endpoints: &[String], options: &ConnectOptions, sender: &watch::Sender<Option<Client>>) {
+async fn keep_trying(endpoints: Vec<String>, options: ConnectOptions, connected: Arc<SetOnce<Client>>) {
     let mut reported = false;
     loop {
-        match timeout(ATTEMPT_DEADLINE, Client::connect(endpoints, Some(options.clone()))).await {
+        match timeout(ATTEMPT_DEADLINE, Client::connect(&endpoints, Some(options.clone()))).await {
             Ok(Ok(client)) => {
-                sender.send_replace(Some(client));
+                let _ = connected.set(client);
                 return;
             }
             // Once: it is the same every half second.

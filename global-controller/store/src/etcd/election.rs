@@ -72,28 +72,23 @@ impl Election {
         }
     }
 
-    /// Ends only when there is no client any more.
     async fn take_part(&mut self) {
         let mut told: Option<Instant> = None;
         loop {
-            match self.round().await {
-                Ok(true) => {}
-                Ok(false) => return,
-                Err(failure) => {
-                    // A single one is everyday life: members of the etcd change their own leader.
-                    if told.is_none_or(|told| told.elapsed() > TOLD_EVERY) {
-                        tracing::warn!(%failure, "a round of the election failed; without the etcd nobody leads");
-                        told = Some(Instant::now());
-                    }
-                    self.show_nobody();
-                    sleep(RETRY_PAUSE).await;
+            if let Err(failure) = self.round().await {
+                // A single one is everyday life: members of the etcd change their own leader.
+                if told.is_none_or(|told| told.elapsed() > TOLD_EVERY) {
+                    tracing::warn!(%failure, "a round of the election failed; without the etcd nobody leads");
+                    told = Some(Instant::now());
                 }
+                self.show_nobody();
+                sleep(RETRY_PAUSE).await;
             }
         }
     }
 
-    async fn round(&mut self) -> Result<bool, Failure> {
-        let Some((seat, at)) = self.read().await? else { return Ok(false) };
+    async fn round(&mut self) -> Result<(), Failure> {
+        let (seat, at) = self.read().await?;
         match seat {
             None => self.campaign().await,
             Some(seat) => match self.lease {
@@ -104,7 +99,7 @@ impl Election {
     }
 
     /// Reads the key, and gives up before a fence that was shown can be outlived by another's.
-    async fn read(&self) -> Result<Option<(Option<Seat>, u64)>, Failure> {
+    async fn read(&self) -> Result<(Option<Seat>, u64), Failure> {
         let give_up = match self.lease {
             Some(lease) if self.shared.leadership.borrow().fence.is_some() => lease.trusted_until(),
             _ => Instant::now() + self.duration,
@@ -112,11 +107,11 @@ impl Election {
         let mut last = "no answer".to_owned();
         let read = async {
             loop {
-                let mut client = self.shared.connection.kv().await?;
+                let mut client = self.shared.connection.kv().await;
                 match timeout(ATTEMPT_DEADLINE, client.get(self.shared.keys.leader(), None)).await {
                     Ok(Ok(mut answer)) => {
                         let seat = answer.take_kvs().first().map(Seat::read);
-                        return Some((seat, revision(answer.header())));
+                        return (seat, revision(answer.header()));
                     }
                     Ok(Err(error)) => last = error.to_string(),
                     Err(_) => last = format!("no answer within {} s", ATTEMPT_DEADLINE.as_secs()),
@@ -128,12 +123,10 @@ impl Election {
         read.map_err(|_| Failure::NotSent(format!("the leader's key can't be read: {last}")))
     }
 
-    async fn campaign(&mut self) -> Result<bool, Failure> {
+    async fn campaign(&mut self) -> Result<(), Failure> {
         self.show_nobody();
         let connection = &self.shared.connection;
-        let (Some(mut leases), Some(mut client)) = (connection.lease().await, connection.kv().await) else {
-            return Ok(false);
-        };
+        let (mut leases, mut client) = (connection.lease().await, connection.kv().await);
         let granted = timeout(ATTEMPT_DEADLINE, Lease::grant(&mut leases, self.duration)).await;
         let lease = granted.map_err(|_| Failure::Perhaps("no answer to a lease's request".to_owned()))??;
         self.lease = Some(lease);
@@ -147,12 +140,12 @@ impl Election {
             Ok(Err(error)) => return Err(error.into()),
             Err(_) => return Err(Failure::Perhaps("no answer to a candidacy".to_owned())),
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Leads until the next renewal is confirmed.
-    async fn lead(&mut self, seat: &Seat, lease: Lease) -> Result<bool, Failure> {
-        let Some(mut leases) = self.shared.connection.lease().await else { return Ok(false) };
+    async fn lead(&mut self, seat: &Seat, lease: Lease) -> Result<(), Failure> {
+        let mut leases = self.shared.connection.lease().await;
         let trusted = Instant::now() < lease.trusted_until();
         if trusted {
             let (leader, url) = (Some(self.own.id.clone()), Some(self.own.url.clone()));
@@ -173,11 +166,11 @@ impl Election {
             }
             Err(_) => return Err(Failure::NotSent("the lease of the leader's key isn't confirmed in time".to_owned())),
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Follows until the key changes, or for as long as a lease lasts.
-    async fn follow(&mut self, seat: &Seat, at: u64) -> Result<bool, Failure> {
+    async fn follow(&mut self, seat: &Seat, at: u64) -> Result<(), Failure> {
         let (leader, url) = match &seat.candidate {
             Some(Candidate { id, url }) => (Some(id.clone()), Some(url.clone())),
             None => (None, None),
@@ -186,7 +179,7 @@ impl Election {
         if self.lease.is_some() {
             let _ = timeout(ATTEMPT_DEADLINE, self.give_lease_back()).await;
         }
-        let Some(mut watches) = self.shared.connection.watch().await else { return Ok(false) };
+        let mut watches = self.shared.connection.watch().await;
         let next = i64::try_from(at.saturating_add(1)).unwrap_or(i64::MAX);
         let options = WatchOptions::new().with_start_revision(next);
         let changed = async {
@@ -204,12 +197,12 @@ impl Election {
         if !matches!(timeout(self.duration, changed).await, Ok(Ok(true)) | Err(_)) {
             sleep(RETRY_PAUSE).await;
         }
-        Ok(true)
+        Ok(())
     }
 
     async fn give_lease_back(&mut self) {
         let Some(lease) = self.lease.take() else { return };
-        let Some(mut leases) = self.shared.connection.lease().await else { return };
+        let mut leases = self.shared.connection.lease().await;
         if let Err(error) = leases.revoke(lease.id).await {
             tracing::debug!(%error, "a lease wasn't revoked, it runs out");
         }

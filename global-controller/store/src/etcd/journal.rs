@@ -10,8 +10,7 @@ use tokio::time::sleep;
 use super::{Shared, reading};
 use crate::handle::{MAX_PAGE, ReadError, WriteError};
 use crate::journal::{
-    Book, FoundRecords, JournalEnd, JournalLimits, JournalPage, Lifetime, PassedLimit, RECORDS, RecordKey, add_to,
-    end_key, note_end, page_of,
+    Book, JournalEnd, JournalLimits, JournalPage, Lifetime, PassedLimit, RECORDS, RecordKey, end_key, note_end, page_of,
 };
 
 /// Records of one page of a look: at most some MiB in one answer.
@@ -33,8 +32,7 @@ pub(super) async fn read(
     let end_key = end_key(book.lifetime);
     let end = shared.read(|client| reading::get(client, keys, &end_key)).await?;
     let end = end.and_then(|end| serde_json::from_slice(&end.value).ok());
-    let mut found = FoundRecords::new();
-    add_to(&mut found, book.records(read.items, before));
+    let found = book.records(read.items, before);
     Ok(JournalPage { more: read.more, ..page_of(found, limit, 0, end) })
 }
 

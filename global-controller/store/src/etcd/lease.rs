@@ -6,6 +6,7 @@ use etcd_client::{Error, LeaseClient};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;
+use super::reading::unsigned;
 
 /// Pause before a renewal that failed is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -26,7 +27,7 @@ impl Lease {
         // At most a minute, see `EtcdConfig::check`.
         let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
         let granted = client.grant(seconds, None).await?;
-        Ok(Self { id: granted.id(), duration: seconds_of(granted.ttl()), confirmed })
+        Ok(Self { id: granted.id(), duration: Duration::from_secs(unsigned(granted.ttl())), confirmed })
     }
 
     /// The time until which nobody else can have the key that lies on this lease. A fifth is left for clocks that run
@@ -55,8 +56,4 @@ impl Lease {
             sleep(RETRY_PAUSE).await;
         }
     }
-}
-
-fn seconds_of(ttl: i64) -> Duration {
-    Duration::from_secs(ttl.try_into().unwrap_or(0))
 }

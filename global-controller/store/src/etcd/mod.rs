@@ -20,7 +20,7 @@ use store_node::{Fence, Op, Txn, TxnOutcome, Versioned, When};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::OpenError;
 use crate::etcd_config::EtcdConfig;
@@ -44,7 +44,7 @@ const READ_ATTEMPT: Duration = Duration::from_millis(1500);
 /// The state that the handles and their tasks share.
 struct Shared {
     connection: Connection,
-    keys: Arc<Keys>,
+    keys: Keys,
     leadership: watch::Sender<Leadership>,
     /// The highest revision in any answer: watches see to it that they hear of at least as much.
     heard: watch::Sender<u64>,
@@ -56,20 +56,12 @@ struct Shared {
     election: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Ends the tasks when the last handle is dropped without [`Etcd::close`].
-struct Guard(CancellationToken);
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        self.0.cancel();
-    }
-}
-
 /// An etcd. Clones share one connection and one candidacy.
 #[derive(Clone)]
 pub(crate) struct Etcd {
     shared: Arc<Shared>,
-    _guard: Arc<Guard>,
+    /// Ends the tasks when the last handle is dropped without [`Etcd::close`].
+    _guard: Arc<DropGuard>,
 }
 
 impl Etcd {
@@ -78,7 +70,7 @@ impl Etcd {
         let closed = CancellationToken::new();
         let shared = Arc::new(Shared {
             connection: Connection::open(&config, closed.clone()).await?,
-            keys: Arc::new(Keys::new(&config.full_prefix())),
+            keys: Keys::new(&config.full_prefix()),
             leadership: watch::Sender::new(Leadership::default()),
             heard: watch::Sender::new(0),
             operations: Semaphore::new(OPERATIONS),
@@ -89,7 +81,7 @@ impl Etcd {
         let election = tokio::spawn(Election::new(Arc::clone(&shared), &config).run());
         *shared.election.lock().unwrap_or_else(PoisonError::into_inner) = Some(election);
         tokio::spawn(journal::look_after(Arc::clone(&shared), config.journal, config.journal_pause));
-        Ok(Self { shared, _guard: Arc::new(Guard(closed)) })
+        Ok(Self { shared, _guard: Arc::new(closed.drop_guard()) })
     }
 
     pub(crate) async fn get(&self, key: &str) -> Result<Option<Versioned>, ReadError> {
@@ -121,16 +113,7 @@ impl Etcd {
     }
 
     pub(crate) fn watch(&self, prefix: &str, from: u64) -> Watch {
-        let Shared { connection, keys, heard, closed, .. } = &*self.shared;
-        let follower = watching::Follower::new(
-            connection.clone(),
-            Arc::clone(keys),
-            heard.subscribe(),
-            closed.clone(),
-            prefix,
-            from,
-        );
-        follower.into_watch()
+        watching::start(&self.shared, prefix, from)
     }
 
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
@@ -158,7 +141,7 @@ impl Shared {
         let work = async {
             let _permit = self.operations.acquire().await.map_err(|_| ReadError::Closed)?;
             loop {
-                let client = self.connection.kv().await.ok_or(ReadError::Closed)?;
+                let client = self.connection.kv().await;
                 match tokio::time::timeout(READ_ATTEMPT, ask(client)).await {
                     Ok(Ok((answer, revision))) => {
                         self.hear(revision);
@@ -180,10 +163,6 @@ impl Shared {
 
     async fn txn(&self, fence: Option<Fence>, when: Vec<When>, then: Vec<Op>) -> Result<TxnOutcome, WriteError> {
         let txn = Txn::new(fence, when, then).map_err(|error| WriteError::Invalid { reason: error.to_string() })?;
-        self.write(&txn).await
-    }
-
-    async fn write(&self, txn: &Txn) -> Result<TxnOutcome, WriteError> {
         let deadline = Instant::now() + WRITE_DEADLINE;
         let _permit = self.permit(deadline).await?;
         loop {
@@ -191,14 +170,10 @@ impl Shared {
                 () = self.closed.cancelled() => return Err(not_applied("the store is closed")),
                 client = timeout_at(deadline, self.connection.kv()) => client,
             };
-            let client = match client {
-                Ok(Some(client)) => client,
-                Ok(None) => return Err(not_applied("the store is closed")),
-                Err(_) => return Err(not_applied("no connection to the etcd within the deadline")),
-            };
+            let client = client.map_err(|_| not_applied("no connection to the etcd within the deadline"))?;
             let answer = tokio::select! {
                 () = self.closed.cancelled() => return Err(unknown("the store was closed before an answer came")),
-                answer = timeout_at(deadline, transaction::execute(client, &self.keys, txn)) => answer,
+                answer = timeout_at(deadline, transaction::execute(client, &self.keys, &txn)) => answer,
             };
             let not_sent = match answer {
                 Ok(Ok((outcome, revision))) => {

@@ -25,7 +25,7 @@ fn request(keys: &Keys, txn: &Txn) -> EtcdTxn {
         otherwise.push(look(keys.leader()));
     }
     for when in txn.when() {
-        let key = keys.outer(key_of(when));
+        let key = keys.outer(when.key());
         otherwise.push(look(&key));
         compares.push(match when {
             When::Absent { .. } => Compare::create_revision(key, CompareOp::Equal, 0),
@@ -52,11 +52,6 @@ fn existing(revision: u64) -> i64 {
     if revision == 0 { i64::MAX } else { revision.try_into().unwrap_or(i64::MAX) }
 }
 
-fn key_of(when: &When) -> &str {
-    let (When::Absent { key } | When::At { key, .. }) = when;
-    key
-}
-
 /// The reason why nothing was applied. The fence comes first, as it does in our own table.
 fn refusal(txn: &Txn, answer: &TxnResponse) -> TxnOutcome {
     let mut found = answer.op_responses().into_iter().map(|response| match response {
@@ -71,7 +66,7 @@ fn refusal(txn: &Txn, answer: &TxnResponse) -> TxnOutcome {
     }
     let current = txn.when().iter().zip(found).map(|(when, found)| {
         let revision = found.map(|found| unsigned(found.mod_revision()));
-        (key_of(when).to_owned(), revision)
+        (when.key().to_owned(), revision)
     });
     TxnOutcome::Conflict { current: current.collect() }
 }

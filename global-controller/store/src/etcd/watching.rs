@@ -9,11 +9,9 @@ use futures::stream;
 use store_node::Change;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
-use super::connection::Connection;
+use super::Shared;
 use super::failure::Failure;
-use super::keys::Keys;
 use super::reading::{latest, revision, unsigned};
 use crate::watch::{Watch, WatchEvent};
 
@@ -31,11 +29,9 @@ const IDLE: Duration = Duration::from_secs(5);
 const UNANSWERED: u32 = 500;
 
 /// A position in the history of the keys under a prefix, and the stream that brings what comes after it.
-pub(super) struct Follower {
-    connection: Connection,
-    keys: Arc<Keys>,
+struct Follower {
+    shared: Arc<Shared>,
     heard: watch::Receiver<u64>,
-    closed: CancellationToken,
     prefix: String,
     /// Everything up to it was told.
     position: u64,
@@ -47,67 +43,47 @@ pub(super) struct Follower {
     waiting: VecDeque<WatchEvent>,
 }
 
+/// A watch of the changes under `prefix` with revisions above `from`.
+pub(super) fn start(shared: &Arc<Shared>, prefix: &str, from: u64) -> Watch {
+    let follower = Follower {
+        shared: Arc::clone(shared),
+        heard: shared.heard.subscribe(),
+        prefix: prefix.to_owned(),
+        position: from,
+        seen: 0,
+        progressed: false,
+        unanswered: 0,
+        stream: None,
+        waiting: VecDeque::new(),
+    };
+    Box::pin(stream::unfold(follower, |mut follower| async move {
+        let event = follower.next().await?;
+        Some((event, follower))
+    }))
+}
+
 impl Follower {
-    pub(super) fn new(
-        connection: Connection,
-        keys: Arc<Keys>,
-        heard: watch::Receiver<u64>,
-        closed: CancellationToken,
-        prefix: &str,
-        from: u64,
-    ) -> Self {
-        Self {
-            connection,
-            keys,
-            heard,
-            closed,
-            prefix: prefix.to_owned(),
-            position: from,
-            seen: 0,
-            progressed: false,
-            unanswered: 0,
-            stream: None,
-            waiting: VecDeque::new(),
-        }
-    }
-
-    pub(super) fn into_watch(self) -> Watch {
-        Watch::from_events(stream::unfold(self, |mut follower| async move {
-            let event = follower.next().await?;
-            Some((event, follower))
-        }))
-    }
-
     async fn next(&mut self) -> Option<WatchEvent> {
-        let closed = self.closed.clone();
+        let closed = self.shared.closed.clone();
         loop {
             if let Some(event) = self.waiting.pop_front() {
                 return Some(event);
             }
-            let failure = tokio::select! {
-                () = closed.cancelled() => return None,
-                done = self.step() => match done {
-                    Ok(true) => continue,
-                    Ok(false) => return None,
-                    Err(failure) => failure,
-                },
-            };
-            tracing::debug!(%failure, position = self.position, "a watch ended and is taken up again");
-            self.stream = None;
-            tokio::select! {
-                () = closed.cancelled() => return None,
-                () = sleep(RETRY_PAUSE) => {}
+            if let Err(failure) = closed.run_until_cancelled(self.step()).await? {
+                tracing::debug!(%failure, position = self.position, "a watch ended and is taken up again");
+                self.stream = None;
+                closed.run_until_cancelled(sleep(RETRY_PAUSE)).await?;
             }
         }
     }
 
-    /// Takes in one message; false when there is no client any more.
-    async fn step(&mut self) -> Result<bool, Failure> {
+    /// Takes in one message.
+    async fn step(&mut self) -> Result<(), Failure> {
         let Some(stream) = &mut self.stream else { return self.connect().await };
         let behind = *self.heard.borrow_and_update() > self.position || !self.progressed;
         let message = tokio::select! {
             message = timeout(if behind { CATCH_UP } else { IDLE }, stream.message()) => message,
-            Ok(()) = self.heard.changed(), if !behind => return Ok(true),
+            Ok(()) = self.heard.changed(), if !behind => return Ok(()),
         };
         match message {
             Ok(Ok(Some(message))) => {
@@ -128,28 +104,26 @@ impl Follower {
         }
         let asked = timeout(ATTEMPT_DEADLINE, stream.request_progress()).await;
         asked.map_err(|_| Failure::Perhaps("the etcd doesn't take questions".to_owned()))??;
-        Ok(true)
+        Ok(())
     }
 
-    async fn connect(&mut self) -> Result<bool, Failure> {
-        let (Some(kv), Some(mut client)) = (self.connection.kv().await, self.connection.watch().await) else {
-            return Ok(false);
-        };
+    async fn connect(&mut self) -> Result<(), Failure> {
+        let (kv, mut client) = (self.shared.connection.kv().await, self.shared.connection.watch().await);
         // Also brings a new token when the old one expired, which the stream's own request doesn't.
-        let latest = within(latest(kv, &self.keys)).await?;
+        let latest = within(latest(kv, &self.shared.keys)).await?;
         if latest < self.seen {
             // It was restored from a backup: what lies between was taken back.
             return self.resync().await;
         }
         let start = i64::try_from(self.position.saturating_add(1)).unwrap_or(i64::MAX);
         let options = WatchOptions::new().with_prefix().with_start_revision(start).with_progress_notify();
-        let opened = async { Ok(client.watch(self.keys.outer(&self.prefix), Some(options)).await?) };
+        let opened = async { Ok(client.watch(self.shared.keys.outer(&self.prefix), Some(options)).await?) };
         self.stream = Some(within(opened).await?);
         self.unanswered = 0;
-        Ok(true)
+        Ok(())
     }
 
-    async fn take(&mut self, message: &WatchResponse) -> Result<bool, Failure> {
+    async fn take(&mut self, message: &WatchResponse) -> Result<(), Failure> {
         if message.compact_revision() > 0 {
             return self.resync().await;
         }
@@ -163,14 +137,14 @@ impl Follower {
             if let (false, Some(stream)) = (self.progressed, &mut self.stream) {
                 stream.request_progress().await?;
             }
-            return Ok(true);
+            return Ok(());
         }
         if message.events().is_empty() {
             self.progress(at);
         } else {
             self.changes(message.events());
         }
-        Ok(true)
+        Ok(())
     }
 
     fn progress(&mut self, at: u64) {
@@ -187,7 +161,7 @@ impl Follower {
         let events = events.iter().filter_map(Event::kv).zip(events.iter().map(Event::event_type));
         for (found, kind) in events {
             let revision = unsigned(found.mod_revision());
-            let Some(key) = self.keys.inner(found.key()) else { continue };
+            let Some(key) = self.shared.keys.inner(found.key()) else { continue };
             let value = (kind == EventType::Put).then(|| bytes::Bytes::copy_from_slice(found.value()));
             let change = Change { key, value };
             match self.waiting.back_mut() {
@@ -203,12 +177,12 @@ impl Follower {
     }
 
     /// Goes on from now: what lies between can't be told any more.
-    async fn resync(&mut self) -> Result<bool, Failure> {
-        let Some(kv) = self.connection.kv().await else { return Ok(false) };
-        let now = within(latest(kv, &self.keys)).await?;
+    async fn resync(&mut self) -> Result<(), Failure> {
+        let kv = self.shared.connection.kv().await;
+        let now = within(latest(kv, &self.shared.keys)).await?;
         (self.position, self.seen, self.progressed, self.stream) = (now, now, true, None);
         self.waiting.push_back(WatchEvent::Resync { revision: now });
-        Ok(true)
+        Ok(())
     }
 }
 

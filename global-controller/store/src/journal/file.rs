@@ -270,8 +270,6 @@ fn unpack(packed: &[u8]) -> Result<Vec<KeyValue>, Error> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::journal::{Book, Lifetime};
 

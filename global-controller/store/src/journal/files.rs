@@ -10,10 +10,10 @@ use std::sync::{Mutex, PoisonError, RwLock};
 use bytes::Bytes;
 use store_node::KeyValue;
 
+use super::Book;
 use super::file::{self, BookBlock, Error, FileIndex, path_of};
-use super::{Book, JournalRecord};
-use crate::disk::Layout;
 use crate::disk::space::free_bytes;
+use crate::disk::{Layout, files};
 
 /// sled's cache in bytes; its default is 1 GiB. The index has some 100 bytes for each book of each file.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
@@ -60,10 +60,7 @@ impl Files {
     /// Opens an empty index; [`Files::load`] fills it.
     pub(crate) fn open(layout: &Layout) -> Result<Self, IndexError> {
         // It is never recovered: sled doesn't survive every power cut, and filling it anew is quick.
-        match fs::remove_dir_all(layout.sled()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-            _ => {}
-        }
+        files::remove_folder(&layout.sled())?;
         let index = sled::Config::new().path(layout.sled()).cache_capacity(CACHE_BYTES).flush_every_ms(None).open()?;
         Ok(Self {
             folder: layout.journal(),
@@ -142,7 +139,7 @@ impl Files {
         if let Ok(old) = file::index_of(&path) {
             self.forget(name, &old)?;
         }
-        crate::disk::files::publish(file, &path)?;
+        files::publish(file, &path)?;
         self.add(name, index)
     }
 
@@ -165,10 +162,8 @@ impl Files {
             // What the index still says of it is passed over by readers, until the next start.
             Err(error) => tracing::warn!(name, %error, "a file of the journal is removed, and can't be read"),
         }
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
-            _ => Ok(()),
-        }
+        files::if_there(fs::remove_file(path))?;
+        Ok(())
     }
 
     /// The digests of the files that this replica holds, by name.
@@ -204,7 +199,7 @@ impl Files {
                 break;
             }
             match file::records(&path_of(&self.folder, &name), block.offset) {
-                Ok(records) => add_to(found, book.records(records, before)),
+                Ok(records) => found.extend(book.records(records, before)),
                 // It was let go a moment ago.
                 Err(Error::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
@@ -229,11 +224,6 @@ impl Files {
         }
         Ok(blocks)
     }
-}
-
-/// Adds records to those found.
-pub(crate) fn add_to(found: &mut FoundRecords, records: Vec<JournalRecord>) {
-    found.extend(records.into_iter().map(|JournalRecord { at_millis, name, value }| ((at_millis, name), value)));
 }
 
 fn index_key(book: &str, name: &str, offset: u64) -> Vec<u8> {

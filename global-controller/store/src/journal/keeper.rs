@@ -91,25 +91,15 @@ impl From<IndexError> for Error {
 }
 
 pub(crate) struct Keeper {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Keeper {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
-    }
-
-    /// Works until the store is closed.
-    pub(crate) async fn run(self) {
+    /// Takes turns for ever; whoever runs it ends it when the store is closed.
+    pub(crate) async fn run(&self) {
         loop {
-            tokio::select! {
-                () = self.shared.closed.cancelled() => return,
-                () = self.turn() => {}
-            }
-            tokio::select! {
-                () = self.shared.closed.cancelled() => return,
-                () = tokio::time::sleep(self.shared.tuning.journal_pause) => {}
-            }
+            self.turn().await;
+            tokio::time::sleep(self.shared.tuning.journal_pause).await;
         }
     }
 

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use store_node::KeyValue;
 
 pub(crate) use file::{FileIndex, check, path_of};
-pub(crate) use files::{Files, FoundRecords, add_to};
+pub(crate) use files::{Files, FoundRecords};
 pub(crate) use keeper::{Keeper, lacking, listed, listed_by};
 pub(crate) use page::{end_key, note_end, page_of, read};
 
@@ -72,7 +72,7 @@ pub struct JournalLimits {
 impl Default for JournalLimits {
     /// 400 days have each week of the year before; details of a month answer what is asked soon after.
     fn default() -> Self {
-        Self { bytes: 2 << 30, lasting: days(400), brief: days(30) }
+        Self { bytes: 2 << 30, lasting: Duration::from_hours(400 * 24), brief: Duration::from_hours(30 * 24) }
     }
 }
 
@@ -83,10 +83,6 @@ impl JournalLimits {
             Lifetime::Lasting => self.lasting,
         }
     }
-}
-
-const fn days(count: u64) -> Duration {
-    Duration::from_secs(count * 24 * 60 * 60)
 }
 
 /// A series of records that is read together, the newest first. No book's name begins with that of another and a slash.
@@ -109,11 +105,11 @@ impl Book<'_> {
     }
 
     /// The records among these that are of this book and before `before`, which is a time and a name.
-    pub(crate) fn records(&self, found: Vec<KeyValue>, before: Option<(u64, &str)>) -> Vec<JournalRecord> {
+    pub(crate) fn records(&self, found: Vec<KeyValue>, before: Option<(u64, &str)>) -> FoundRecords {
         let record = |KeyValue { key, value, revision: _ }: KeyValue| {
             let place = RecordKey::of(&key).filter(|place| place.book() == *self)?;
             let is_before = before.is_none_or(|before| (place.at_millis, place.name) < before);
-            is_before.then(|| JournalRecord { at_millis: place.at_millis, name: place.name.to_owned(), value })
+            is_before.then(|| ((place.at_millis, place.name.to_owned()), value))
         };
         found.into_iter().filter_map(record).collect()
     }
@@ -191,8 +187,6 @@ impl<'a> RecordKey<'a> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

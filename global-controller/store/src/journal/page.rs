@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use store_node::{KeyValue, Op, Versioned};
 
-use super::files::{FoundRecords, IndexError, add_to};
+use super::files::{FoundRecords, IndexError};
 use super::{Book, ENDS, JournalEnd, JournalPage, JournalRecord, Lifetime, listed};
 use crate::handle::{MAX_PAGE, Shared};
 
@@ -54,9 +54,7 @@ pub(crate) fn read(
 fn in_table(shared: &Shared, book: Book<'_>, before: Option<(u64, &str)>) -> FoundRecords {
     // Page by page, so that nobody waits long for the table.
     let items = all_pages(&book.prefix(), |prefix, after| shared.table.read().page(prefix, after, MAX_PAGE));
-    let mut found = FoundRecords::new();
-    add_to(&mut found, book.records(items, before));
-    found
+    book.records(items, before)
 }
 
 /// All keys under a prefix, read page by page.

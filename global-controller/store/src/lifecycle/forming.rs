@@ -172,8 +172,6 @@ pub(crate) fn lost_folder(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use store_node::Role;
 
     use super::*;

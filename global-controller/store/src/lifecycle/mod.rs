@@ -29,6 +29,7 @@ use crate::history::History;
 use crate::inbox::{Command, INBOX};
 use crate::journal::Files;
 use crate::leadership::Leadership;
+use crate::received::ReceivedSnapshots;
 use crate::restore;
 use crate::roster::{self, Roster};
 use crate::transport;
@@ -78,7 +79,8 @@ pub(crate) async fn open(config: Config, tuning: Tuning) -> Result<(Arc<Shared>,
             Some(Ok(())) | None => start_now(&shared, commands, |_| Ok(())).await?,
         },
     }
-    tokio::spawn(crate::strangers::look_for_newer_membership(Arc::clone(&shared)));
+    let looking = crate::strangers::look_for_newer_membership(Arc::clone(&shared));
+    tokio::spawn(shared.closed.clone().run_until_cancelled_owned(looking));
     Ok((shared, router))
 }
 
@@ -120,7 +122,8 @@ fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) ->
         snapshot_reception: Semaphore::new(1),
         backups: Arc::new(Semaphore::new(1)),
         closed: CancellationToken::new(),
-        abandoned: Arc::new(AtomicBool::new(false)),
+        abandoned: AtomicBool::new(false),
+        received: ReceivedSnapshots::default(),
         threads: Mutex::new(Vec::new()),
         starting: tokio::sync::Mutex::new(()),
     }))

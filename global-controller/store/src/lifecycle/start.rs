@@ -4,17 +4,15 @@ use std::sync::mpsc::{Receiver, channel, sync_channel};
 use std::sync::{Arc, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
-use store_node::{AppliedState, Node, SharedTable};
+use store_node::{AppliedState, Node};
 
 use crate::config::OpenError;
 use crate::disk::recover::{self, Start};
-use crate::disk::wal::Wal;
 use crate::handle::Shared;
 use crate::housekeeping::{Housekeeper, WAITING_CHORES};
 use crate::inbox::Command;
 use crate::journal::Keeper;
 use crate::node_thread::{NodeThread, Requests};
-use crate::received::ReceivedSnapshots;
 use crate::restore;
 use crate::roster;
 use crate::transport::Links;
@@ -57,54 +55,20 @@ pub(super) fn start(
     };
     let _ = shared.log_space.set(log.space());
     let links = Links::start(shared, runtime);
-    spawn_threads(shared, commands, node, links, log)?;
-    let (keeper, runtime) = (Keeper::new(Arc::clone(shared)), runtime.clone());
-    spawn(shared, "store-journal", move || runtime.block_on(keeper.run()))
-}
 
-fn spawn_threads(
-    shared: &Arc<Shared>,
-    commands: Receiver<Command>,
-    node: Node<SharedTable>,
-    links: Links,
-    log: Wal,
-) -> Result<(), OpenError> {
     let (batches, written) = channel();
     let (chores, waiting) = sync_channel(WAITING_CHORES);
-    let received = Arc::<ReceivedSnapshots>::default();
-    let snapshots = shared.layout.snapshots();
-    let housekeeper = Housekeeper {
-        table: shared.table.clone(),
-        layout: shared.layout.clone(),
-        chores: waiting,
-        inbox: shared.inbox.clone(),
-    };
-    let writer = LogWriter {
-        log,
-        snapshots,
-        received: Arc::clone(&received),
-        batches: written,
-        inbox: shared.inbox.clone(),
-        abandoned: Arc::clone(&shared.abandoned),
-    };
-    let thread = NodeThread {
-        node,
-        tick: shared.config.config.tick,
-        commands,
-        batches,
-        chores,
-        links,
-        history: Arc::clone(&shared.history),
-        leadership: shared.leadership.clone(),
-        shared: Arc::clone(shared),
-        received,
-        abandoned: Arc::clone(&shared.abandoned),
-        closed: shared.closed.clone(),
-        requests: Requests::default(),
-    };
+    let housekeeper = Housekeeper { shared: Arc::clone(shared), chores: waiting };
+    let writer = LogWriter { shared: Arc::clone(shared), log, batches: written };
+    let requests = Requests::default();
+    let thread = NodeThread { shared: Arc::clone(shared), node, commands, batches, chores, links, requests };
+    let (keeper, runtime) = (Keeper { shared: Arc::clone(shared) }, runtime.clone());
     spawn(shared, "store-chores", || housekeeper.run())?;
     spawn(shared, "store-writer", || writer.run())?;
-    spawn(shared, "store-node", || thread.run())
+    spawn(shared, "store-node", || thread.run())?;
+    spawn(shared, "store-journal", move || {
+        runtime.block_on(keeper.shared.closed.run_until_cancelled(keeper.run()));
+    })
 }
 
 fn spawn(shared: &Shared, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), OpenError> {

@@ -24,6 +24,11 @@ impl Refusal {
     pub(crate) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
         Self { status, reason: reason.into() }
     }
+
+    /// The refusal of a request whose body can't be used.
+    pub(crate) fn unfit(reason: impl std::fmt::Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, reason.to_string())
+    }
 }
 
 impl IntoResponse for Refusal {

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::{Body, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use store_node::{MAX_TXN_BYTES, Txn, TxnOutcome};
 use tokio::time::Instant;
@@ -43,15 +42,10 @@ pub(crate) async fn receive(
 ) -> Result<Json<LeaderAnswer<TxnAnswer>>, Refusal> {
     let (parts, body) = request.into_parts();
     admission::member(&shared, &parts)?;
-    let txn = read(body).await?;
+    let bytes = to_bytes(body, MAX_TXN_BYTES).await.map_err(Refusal::unfit)?;
+    let txn = Txn::decode(bytes).map_err(Refusal::unfit)?;
     let Ok(_permit) = shared.operations.try_acquire() else {
         return Ok(Json(LeaderAnswer::NotApplied("too many operations are under way at the leader".to_owned())));
     };
     Ok(Json(shared.write_here(txn, Instant::now() + LEADER_DEADLINE).await.into()))
-}
-
-async fn read(body: Body) -> Result<Txn, Refusal> {
-    let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
-    let bytes = to_bytes(body, MAX_TXN_BYTES).await.map_err(|error| unfit(error.to_string()))?;
-    Txn::decode(bytes).map_err(|error| unfit(error.to_string()))
 }

@@ -61,9 +61,8 @@ pub(super) async fn send(State(shared): State<Arc<Shared>>, request: Request) ->
     let (parts, body) = request.into_parts();
     admission::member(&shared, &parts)?;
     check_loaded(&shared)?;
-    let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
-    let bytes = to_bytes(body, MAX_QUESTION_BYTES).await.map_err(|error| unfit(error.to_string()))?;
-    let FileRequest { name, digest } = serde_json::from_slice(&bytes).map_err(|error| unfit(error.to_string()))?;
+    let bytes = to_bytes(body, MAX_QUESTION_BYTES).await.map_err(Refusal::unfit)?;
+    let FileRequest { name, digest } = serde_json::from_slice(&bytes).map_err(Refusal::unfit)?;
     // Only names of files that are held become paths.
     if shared.journal.sound().get(&name) != Some(&digest) {
         return Err(Refusal::new(StatusCode::NOT_FOUND, format!("'{name}' is not held here")));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use store_node::{Message, SnapshotOrder};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use super::{hello, snapshots, streams};
 use crate::config::ReplicaConfig;
@@ -124,7 +124,8 @@ impl Link {
     fn start(shared: &Arc<Shared>, runtime: &Handle, peer: ReplicaConfig) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE);
         let bytes = Arc::new(AtomicUsize::new(0));
-        runtime.spawn(keep_connected(Arc::clone(shared), peer.clone(), waiting, Arc::clone(&bytes)));
+        let connected = keep_connected(Arc::clone(shared), peer.clone(), waiting, Arc::clone(&bytes));
+        runtime.spawn(shared.closed.clone().run_until_cancelled_owned(connected));
         Self { peer, queue, bytes, dropped: AtomicU64::new(0) }
     }
 
@@ -152,35 +153,23 @@ impl Link {
     }
 }
 
-async fn keep_connected(
-    shared: Arc<Shared>,
-    peer: ReplicaConfig,
-    mut queue: Receiver<Message>,
-    bytes: Arc<AtomicUsize>,
-) {
-    let closed = shared.closed.clone();
+async fn keep_connected(shared: Arc<Shared>, peer: ReplicaConfig, queue: Receiver<Message>, bytes: Arc<AtomicUsize>) {
+    let queue = Arc::new(Mutex::new(queue));
     let mut pause = FIRST_PAUSE;
     loop {
+        let mut waiting = Arc::clone(&queue).lock_owned().await;
         // What waited during the interruption is stale; raft has sent or will send it again.
-        while let Ok(message) = queue.try_recv() {
+        while let Ok(message) = waiting.try_recv() {
             bytes.fetch_sub(weight(&message), Ordering::Relaxed);
         }
         let began = tokio::time::Instant::now();
-        let connection = streams::connect(&shared, &peer, queue, &bytes);
-        let (returned, error) = tokio::select! {
-            () = closed.cancelled() => return,
-            ended = connection => ended,
-        };
-        queue = returned;
-        if queue.is_closed() {
+        let error = streams::connect(&shared, &peer, waiting, &bytes).await;
+        if queue.lock().await.is_closed() {
             return;
         }
         tracing::debug!(peer = peer.id, error, "the connection to a replica ended");
         let _ = shared.inbox.try_send(Command::Unreachable(peer.number));
         pause = if began.elapsed() > LONGEST_PAUSE { FIRST_PAUSE } else { (pause * 2).min(LONGEST_PAUSE) };
-        tokio::select! {
-            () = closed.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+        tokio::time::sleep(pause).await;
     }
 }

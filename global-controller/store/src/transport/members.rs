@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use tokio::time::Instant;
 
 use super::admission::{self, Refusal};
@@ -42,9 +41,8 @@ pub(crate) async fn receive(
     } else {
         admission::member(&shared, &parts)?;
     }
-    let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
-    let bytes = to_bytes(body, MAX_WISH_BYTES).await.map_err(|error| unfit(error.to_string()))?;
-    let wish: Wish = serde_json::from_slice(&bytes).map_err(|error| unfit(error.to_string()))?;
+    let bytes = to_bytes(body, MAX_WISH_BYTES).await.map_err(Refusal::unfit)?;
+    let wish: Wish = serde_json::from_slice(&bytes).map_err(Refusal::unfit)?;
     tracing::info!(?wish, from_tool, "a wish about the membership");
     let granted = if from_tool {
         shared.grant(wish).await.map(|members: Vec<Member>| WishAnswer::Members(members))

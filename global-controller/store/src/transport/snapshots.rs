@@ -117,47 +117,45 @@ pub(crate) async fn receive(State(shared): State<Arc<Shared>>, request: Request)
 }
 
 async fn take(shared: &Shared, from: u64, body: Body, path: &Path) -> Result<(SnapshotMessage, Table), Refusal> {
-    let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
     let failed = |error: std::io::Error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
     let mut frames = Frames::new(MAX_ANNOUNCEMENT_BYTES);
     let mut stream = body.into_data_stream();
     let announcement = loop {
-        if let Some(frame) = frames.next().map_err(|error| unfit(error.to_string()))? {
+        if let Some(frame) = frames.next().map_err(Refusal::unfit)? {
             break frame;
         }
         match stream.next().await {
             Some(Ok(chunk)) => frames.feed(&chunk),
-            _ => return Err(unfit("the snapshot ends before its announcement".to_owned())),
+            _ => return Err(Refusal::unfit("the snapshot ends before its announcement")),
         }
     };
     let message = SnapshotMessage::decode(announcement, from, shared.number());
-    let message = message.map_err(|error| unfit(super::hello::describe(&error)))?;
+    let message = message.map_err(|error| Refusal::unfit(super::hello::describe(&error)))?;
     let mut file = tokio::fs::File::create(path).await.map_err(failed)?;
     let mut length: u64 = 0;
     let mut chunk = frames.rest();
     loop {
         length += chunk.len() as u64;
         if length > MAX_SNAPSHOT_BYTES {
-            return Err(unfit(format!("the snapshot is longer than {MAX_SNAPSHOT_BYTES} bytes")));
+            return Err(Refusal::unfit(format!("the snapshot is longer than {MAX_SNAPSHOT_BYTES} bytes")));
         }
         file.write_all(&chunk).await.map_err(failed)?;
         match stream.next().await {
             Some(Ok(next)) => chunk = next,
-            Some(Err(error)) => return Err(unfit(error.to_string())),
+            Some(Err(error)) => return Err(Refusal::unfit(error)),
             None => break,
         }
     }
     file.sync_all().await.map_err(failed)?;
     let table = check(path.to_owned()).await?;
     if table.meta() != *message.meta() {
-        return Err(unfit("the snapshot isn't the announced one".to_owned()));
+        return Err(Refusal::unfit("the snapshot isn't the announced one"));
     }
     Ok((message, table))
 }
 
 async fn check(path: PathBuf) -> Result<Table, Refusal> {
-    let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
     let loaded = tokio::task::spawn_blocking(move || snapshot::load(&path)).await;
-    let loaded = loaded.map_err(|error| unfit(error.to_string()))?;
-    loaded.map_err(|error| unfit(error.to_string()))
+    let loaded = loaded.map_err(Refusal::unfit)?;
+    loaded.map_err(Refusal::unfit)
 }

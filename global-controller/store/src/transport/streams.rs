@@ -9,8 +9,8 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use futures::StreamExt;
 use store_node::{MAX_MESSAGE_BYTES, Message, PeerMessage, encode_message};
+use tokio::sync::OwnedMutexGuard;
 use tokio::sync::mpsc::Receiver;
-use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::admission::{self, Refusal};
 use super::frames::{self, Frames};
@@ -27,22 +27,20 @@ const MESSAGES_PER_CHUNK: usize = 256;
 /// dropped there when they are too many.
 const STALL: Duration = Duration::from_secs(5);
 
-/// Connects and sends until the connection ends; gives the queue back, and says why it ended.
+/// Connects and sends until the connection ends, and says why it did. The body of the request holds the queue, whose
+/// lock comes free when the client drops the body.
 pub(crate) async fn connect(
     shared: &Shared,
     peer: &ReplicaConfig,
-    queue: Receiver<Message>,
+    queue: OwnedMutexGuard<Receiver<Message>>,
     bytes: &Arc<AtomicUsize>,
-) -> (Receiver<Message>, String) {
+) -> String {
     if let Err(reason) = greet(shared, peer).await {
-        return (queue, reason);
+        return reason;
     }
-    let Some(client) = &shared.config.config.client else { return (queue, "no client is configured".to_owned()) };
+    let Some(client) = &shared.config.config.client else { return "no client is configured".to_owned() };
     let taken = Arc::new(AtomicU64::new(0));
-    // The body owns the queue while the request lives, and the lock comes free when the client drops the body.
-    let queue = Arc::new(Mutex::new(queue));
-    let Ok(guard) = Arc::clone(&queue).try_lock_owned() else { return unlock(queue, "locked".to_owned()).await };
-    let body = reqwest::Body::wrap_stream(chunks(guard, Arc::clone(bytes), Arc::clone(&taken)));
+    let body = reqwest::Body::wrap_stream(chunks(queue, Arc::clone(bytes), Arc::clone(&taken)));
     let url = format!("{}/raft/stream", peer.url.trim_end_matches('/'));
     let request = admission::introduce(shared, client.post(url)).header(admission::RECIPIENT, peer.number).body(body);
     let exchange = async {
@@ -54,15 +52,14 @@ pub(crate) async fn connect(
             Err(error) => hello::describe(&error),
         }
     };
-    let reason = tokio::select! {
+    tokio::select! {
         reason = exchange => reason,
         () = stall(&taken, bytes, STALL) => {
             let seconds = STALL.as_secs();
             tracing::warn!(peer = peer.id, "no message was taken for {seconds} s; connecting to the replica anew");
             format!("no message was taken for {seconds} s")
         }
-    };
-    unlock(queue, reason).await
+    }
 }
 
 /// Ends when messages have waited for this long and none was taken. The answer comes only at the end of the request, so it
@@ -75,15 +72,6 @@ async fn stall(taken: &AtomicU64, waiting: &AtomicUsize, patience: Duration) {
         if waiting.load(Ordering::Relaxed) > 0 && taken.load(Ordering::Relaxed) == before {
             return;
         }
-    }
-}
-
-async fn unlock(queue: Arc<Mutex<Receiver<Message>>>, reason: String) -> (Receiver<Message>, String) {
-    drop(queue.lock().await);
-    match Arc::try_unwrap(queue) {
-        Ok(queue) => (queue.into_inner(), reason),
-        // The guard's own reference goes with its last use; a closed queue ends the link, which can't happen here.
-        Err(_) => (tokio::sync::mpsc::channel(1).1, reason),
     }
 }
 
@@ -154,10 +142,9 @@ pub(crate) async fn receive(State(shared): State<Arc<Shared>>, request: Request)
         };
         let Some(Ok(chunk)) = chunk else { return Ok(StatusCode::OK) };
         frames.feed(&chunk);
-        let unfit = |reason: String| Refusal::new(StatusCode::BAD_REQUEST, reason);
-        while let Some(frame) = frames.next().map_err(|error| unfit(error.to_string()))? {
+        while let Some(frame) = frames.next().map_err(Refusal::unfit)? {
             let message = PeerMessage::decode(frame, from, to);
-            let message = message.map_err(|error| unfit(hello::describe(&error)))?;
+            let message = message.map_err(|error| Refusal::unfit(hello::describe(&error)))?;
             // Without space for its entries a message is as good as lost: it would wait in memory for the log.
             if message.carries_entries() && shared.log_space.get().is_some_and(|space| space.exhausted()) {
                 continue;

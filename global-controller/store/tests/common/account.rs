@@ -8,8 +8,6 @@
 //! token of its own, whose value is the token of the link before. Two that both took effect on one predecessor, or one
 //! that took effect after its denial, show as two links of one count or as a link nobody owns.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

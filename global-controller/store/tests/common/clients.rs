@@ -1,7 +1,5 @@
 //! Clients that write through every replica for as long as they may, and enter each answer into the account.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::sync::Arc;
 use std::time::Duration;
 

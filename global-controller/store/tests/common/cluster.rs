@@ -1,18 +1,16 @@
 //! Three replicas over real sockets, each of which can be closed, aborted and started again on its port and folder.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use federated_store::{Bootstrap, Config, JournalLimits, ReplicaConfig, Store, Tuning};
+use federated_store::{Bootstrap, Config, ReplicaConfig, Store, Tuning, restore};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::PATIENCE;
 use super::secure::{Authority, Role};
+use super::tool::Tool;
+use super::{eventually, single};
 
 pub struct Running {
     pub store: Store,
@@ -38,9 +36,7 @@ pub struct Cluster {
 impl Cluster {
     pub async fn new(tuning: Tuning) -> Self {
         let mut cluster = Self::unstarted(tuning);
-        for place in 0..3 {
-            cluster.start(place).await;
-        }
+        cluster.start_all().await;
         cluster
     }
 
@@ -85,22 +81,12 @@ impl Cluster {
     pub fn config(&self, place: usize, folder: &Path) -> Config {
         let id = self.replicas[place].id.clone();
         let client = Some(self.authority.client(Role::Replica, &id));
-        let (cluster, data_dir) = ("test".to_owned(), folder.to_owned());
         let (replicas, bootstrap) = match self.pods {
             Some(count) => (self.replicas[..count].to_vec(), Bootstrap::FormOrJoin),
             None if place < self.formed => (self.replicas.clone(), Bootstrap::Form),
             None => (self.replicas.clone(), Bootstrap::Join),
         };
-        Config {
-            cluster,
-            id,
-            data_dir,
-            replicas,
-            bootstrap,
-            client,
-            tick: Config::TICK,
-            journal: JournalLimits::default(),
-        }
+        Config { id, replicas, bootstrap, client, ..single(folder) }
     }
 
     /// Starts a replica that waits to be added, under a number that was never used; returns its place.
@@ -158,6 +144,19 @@ impl Cluster {
         self.running[place].as_ref().unwrap().store.clone()
     }
 
+    /// A tool that talks to the replica at a place, with that replica's certificate.
+    pub fn tool(&self, place: usize) -> Tool {
+        let ReplicaConfig { id, url, .. } = &self.replicas[place];
+        Tool { client: self.authority.client(Role::Replica, id), urls: vec![url.clone()] }
+    }
+
+    /// The request to restore the replica at a place.
+    pub fn restore_request(&self, place: usize, epoch: u64) -> restore::Request {
+        let ReplicaConfig { id, number, .. } = self.replicas[place].clone();
+        let data_dir = self.folder(place);
+        restore::Request { cluster: "test".to_owned(), renamed_from: None, id, number, data_dir, epoch }
+    }
+
     /// Ends a replica in order.
     pub async fn close(&mut self, place: usize) {
         let Running { store, shutdown, serving } = self.running[place].take().unwrap();
@@ -177,21 +176,32 @@ impl Cluster {
 
     /// The place of the replica that leads with a fence.
     pub async fn leader(&self) -> usize {
-        let give_up = tokio::time::Instant::now() + PATIENCE;
-        loop {
-            for (place, running) in self.running.iter().enumerate() {
-                if running.as_ref().is_some_and(|running| running.store.leadership().borrow().fence.is_some()) {
-                    return place;
-                }
-            }
-            assert!(tokio::time::Instant::now() < give_up, "no leader in time: {:?}", self.views());
-            tokio::time::sleep(Duration::from_millis(5)).await;
+        let view = |running: &Running| running.store.leadership().borrow().clone();
+        eventually(async || {
+            let views: Vec<_> =
+                self.running.iter().map(|running| running.as_ref().map(view).unwrap_or_default()).collect();
+            views.iter().position(|view| view.fence.is_some()).ok_or_else(|| format!("no leader: {views:?}"))
+        })
+        .await
+    }
+
+    /// Crashes a replica, and starts it again with an empty folder.
+    pub async fn lose_folder(&mut self, place: usize) {
+        self.abort(place).await;
+        std::fs::remove_dir_all(self.folder(place)).unwrap();
+        self.start(place).await;
+    }
+
+    pub async fn start_all(&mut self) {
+        for place in 0..self.running.len() {
+            self.start(place).await;
         }
     }
 
-    fn views(&self) -> Vec<Option<federated_store::Leadership>> {
-        let views = self.running.iter().map(|running| Some(running.as_ref()?.store.leadership().borrow().clone()));
-        views.collect()
+    pub async fn abort_all(&mut self) {
+        for place in 0..self.running.len() {
+            self.abort(place).await;
+        }
     }
 
     pub async fn close_all(mut self) {
@@ -203,16 +213,7 @@ impl Cluster {
     }
 }
 
-/// Listens on the port that a replica had before.
+/// Listens on the port that a replica had before; `bind` sets `SO_REUSEADDR`.
 pub async fn listen(address: SocketAddr) -> TcpListener {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_reuseaddr(true).unwrap();
-        match socket.bind(address).and_then(|()| socket.listen(128)) {
-            Ok(listener) => return listener,
-            Err(error) if tokio::time::Instant::now() > give_up => panic!("{error}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+    eventually(async || TcpListener::bind(address).await).await
 }

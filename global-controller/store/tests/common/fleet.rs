@@ -1,7 +1,5 @@
 //! Three replicas in three processes over mutual TLS, which can be killed, paused and started again.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -68,8 +66,8 @@ impl Fleet {
                 place,
                 ports: ports.clone(),
                 // Not even the folder above it exists yet.
-                folder: text(&folder.join(format!("data-{place}")).join("replica")),
-                credentials: text(&credentials),
+                folder: folder.join(format!("data-{place}")).join("replica"),
+                credentials,
                 snapshot_entries: plan.snapshot_entries,
             };
             Arc::new(Replica {
@@ -152,7 +150,7 @@ impl Drop for Fleet {
 
 impl Replica {
     pub fn folder(&self) -> &Path {
-        Path::new(&self.order.folder)
+        &self.order.folder
     }
 
     pub fn trace(&self) -> &Path {
@@ -180,7 +178,7 @@ impl Replica {
 
     /// Starts and returns whether the process ended well and what it logged; for a process that ends by itself.
     pub async fn start_in_vain(&self, folder: &Path) -> (bool, Vec<String>) {
-        self.start_as(&Order { folder: text(folder), ..self.order.clone() });
+        self.start_as(&Order { folder: folder.to_owned(), ..self.order.clone() });
         let Process { mut child, input, reader } = self.process.lock().unwrap().take().unwrap();
         let ended = tokio::task::spawn_blocking(move || {
             let status = child.wait().unwrap();
@@ -198,10 +196,6 @@ impl Replica {
         served.expect("the replica didn't start in time").unwrap();
     }
 
-    pub fn serves(&self) -> bool {
-        *self.serving.borrow()
-    }
-
     /// Ends the process with SIGKILL.
     pub fn kill(&self) {
         if let Some(process) = self.signal_kill() {
@@ -217,10 +211,8 @@ impl Replica {
 
     /// Ends the process by ending its input, and waits for it.
     pub fn end(&self) {
-        let Process { mut child, input, reader } = self.process.lock().unwrap().take().unwrap();
-        drop(input);
-        child.wait().unwrap();
-        reader.join().unwrap();
+        let process = self.process.lock().unwrap().take().unwrap();
+        process.bury();
     }
 
     /// Sends a signal such as `STOP` or `CONT`.
@@ -314,8 +306,4 @@ fn read(
     }
     serving.send_replace(false);
     waiting.lock().unwrap().clear();
-}
-
-fn text(path: &Path) -> String {
-    path.to_str().unwrap().to_owned()
 }

@@ -9,13 +9,15 @@ pub mod fleet;
 pub mod protocol;
 pub mod replica;
 pub mod secure;
+pub mod tool;
 pub mod trace;
 
+use std::fmt::Debug;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use federated_store::{
-    Config, JournalLimits, Leadership, Op, ReplicaConfig, Store, Tuning, TxnOutcome, WatchEvent, When,
+    Change, Config, JournalLimits, Leadership, Op, ReplicaConfig, Store, Tuning, TxnOutcome, WatchEvent, When,
 };
 use futures::StreamExt;
 
@@ -45,11 +47,28 @@ pub async fn open_single_with(folder: &Path, tuning: Tuning) -> Store {
     store
 }
 
+/// Repeats an attempt until it succeeds; fails with its last error when that takes too long.
+pub async fn eventually<T, E: Debug>(attempt: impl AsyncFn() -> Result<T, E>) -> T {
+    let give_up = Instant::now() + PATIENCE;
+    loop {
+        match attempt().await {
+            Ok(done) => return done,
+            Err(error) => assert!(Instant::now() < give_up, "not in time: {error:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Waits until a replica's view of the leader fits; `otherwise` says what is wrong if it never does.
+pub async fn until_view(store: &Store, fits: impl Fn(&Leadership) -> bool, otherwise: &str) -> Leadership {
+    let mut leadership = store.leadership();
+    let found = tokio::time::timeout(PATIENCE, leadership.wait_for(fits)).await;
+    found.expect(otherwise).unwrap().clone()
+}
+
 /// Waits until this replica leads.
 pub async fn leading(store: &Store) -> Leadership {
-    let mut leadership = store.leadership();
-    let found = tokio::time::timeout(PATIENCE, leadership.wait_for(|view| view.fence.is_some())).await;
-    found.expect("no leadership in time").unwrap().clone()
+    until_view(store, |view| view.fence.is_some(), "no leadership in time").await
 }
 
 pub fn put(key: &str, value: &str) -> Op {
@@ -58,6 +77,10 @@ pub fn put(key: &str, value: &str) -> Op {
 
 pub fn delete(key: &str) -> Op {
     Op::Delete { key: key.into() }
+}
+
+pub fn change(key: &str, value: Option<&str>) -> Change {
+    Change { key: key.into(), value: value.map(|value| value.to_owned().into()) }
 }
 
 pub fn absent(key: &str) -> When {
@@ -70,7 +93,12 @@ pub fn at(key: &str, revision: u64) -> When {
 
 /// Writes one key and returns the revision.
 pub async fn write(store: &Store, key: &str, value: &str) -> u64 {
-    match store.txn(None, vec![], vec![put(key, value)]).await.unwrap() {
+    committed(store, vec![], vec![put(key, value)]).await
+}
+
+/// Commits a transaction and returns the revision.
+pub async fn committed(store: &Store, when: Vec<When>, then: Vec<Op>) -> u64 {
+    match store.txn(None, when, then).await.unwrap() {
         TxnOutcome::Committed { revision } => revision,
         other => panic!("not committed: {other:?}"),
     }

@@ -1,6 +1,6 @@
 //! Messages between a test and the replicas in processes of their own: one line of JSON each.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+use std::path::PathBuf;
 
 use federated_store::{SnapshotPolicy, Tuning};
 use serde::{Deserialize, Serialize};
@@ -17,9 +17,9 @@ pub struct Order {
     pub place: usize,
     pub ports: Vec<u16>,
     /// The folder to use.
-    pub folder: String,
+    pub folder: PathBuf,
     /// Folder of `ca.crt`, `tls.crt` and `tls.key`.
-    pub credentials: String,
+    pub credentials: PathBuf,
     /// Entries between two snapshots.
     pub snapshot_entries: u64,
 }

@@ -1,18 +1,14 @@
 //! A replica in a process of its own: the test binary, started again, which does what the test asks on its input.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-use std::error::Error;
 use std::fmt::Write;
 use std::io::BufRead;
-use std::path::Path;
 
-use federated_store::{Config, Fence, JournalLimits, KeyValue, ReplicaConfig, Store, TxnOutcome, When, WriteError};
+use federated_store::{Config, Fence, KeyValue, ReplicaConfig, Store, TxnOutcome, When, WriteError};
 use mutual_tls::{Credentials, Identity, Role, client, serve};
 use tokio_util::sync::CancellationToken;
 
 use super::protocol::{Answer, Ask, Item, Line, MARK, ORDER, Order, replica_id};
-use super::put;
+use super::{put, single};
 
 /// Becomes a replica if this process was started as one; returns otherwise.
 pub async fn run_if_ordered() {
@@ -26,7 +22,7 @@ pub async fn run_if_ordered() {
 }
 
 async fn run(order: &Order) {
-    let identity = Identity::new(Credentials::from_dir(Path::new(&order.credentials)).unwrap());
+    let identity = Identity::new(Credentials::from_dir(&order.credentials).unwrap());
     let replicas = order.ports.iter().enumerate().map(|(place, port)| ReplicaConfig {
         id: replica_id(place),
         number: place as u64 + 1,
@@ -35,17 +31,14 @@ async fn run(order: &Order) {
     let config = Config {
         cluster: order.cluster.clone(),
         id: replica_id(order.place),
-        data_dir: order.folder.clone().into(),
         replicas: replicas.collect(),
         client: Some(client(&identity, Role::Replica).unwrap()),
-        tick: Config::TICK,
-        journal: JournalLimits::default(),
-        bootstrap: federated_store::Bootstrap::Form,
+        ..single(&order.folder)
     };
     let (store, router) = match Store::open_with(config, order.tuning()).await {
         Ok(opened) => opened,
         Err(error) => {
-            say(&Line::Log { text: chain(&error) });
+            say(&Line::Log { text: format!("{:#}", anyhow::Error::from(error)) });
             std::process::exit(1);
         }
     };
@@ -70,16 +63,6 @@ async fn run(order: &Order) {
 /// One system call for each line, which a trace shows.
 fn say(line: &Line) {
     println!("{MARK}{}", serde_json::to_string(line).unwrap());
-}
-
-fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        write!(text, ": {cause}").unwrap();
-        source = cause.source();
-    }
-    text
 }
 
 async fn answer(store: &Store, ask: Ask) -> Answer {

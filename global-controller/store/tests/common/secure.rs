@@ -1,7 +1,5 @@
 //! A certificate authority of a test, and what it signs.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::path::Path;
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
 //! System calls of a replica, as `strace` writes them down.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use federated_store::{Leadership, Store, Versioned};
 
-use crate::common::PATIENCE;
+use crate::common::eventually;
 
 /// The demands of a test on its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub trait Backend: Sized {
     /// Opens it again.
     async fn reopen(&mut self, place: usize);
     /// Something happens that takes a revision without touching the store's keys, if the backend has that.
-    async fn noise(&self);
+    async fn noise(&self) {}
     /// Makes the history forget all that is older than a few revisions.
     async fn forget(&self);
     /// Ends everything.
@@ -47,18 +47,12 @@ pub trait Replicated: Backend {
 
 /// The place of the handle that leads with a fence.
 pub async fn leader(backend: &impl Backend, open: &[usize]) -> (usize, Leadership) {
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    loop {
-        for place in open {
-            let view = backend.store(*place).leadership().borrow().clone();
-            if view.fence.is_some() {
-                return (*place, view);
-            }
-        }
-        let views: Vec<_> = open.iter().map(|place| backend.store(*place).leadership().borrow().clone()).collect();
-        assert!(tokio::time::Instant::now() < give_up, "no leader in time: {views:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    }
+    eventually(async || {
+        let views: Vec<_> =
+            open.iter().map(|place| (*place, backend.store(*place).leadership().borrow().clone())).collect();
+        views.iter().find(|(_, view)| view.fence.is_some()).cloned().ok_or_else(|| format!("no leader: {views:?}"))
+    })
+    .await
 }
 
 /// All places.

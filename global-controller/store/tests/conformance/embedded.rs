@@ -58,8 +58,6 @@ impl Backend for OneReplica {
         self.store = Some(open_single_with(self.folder.path(), self.tuning).await);
     }
 
-    async fn noise(&self) {}
-
     async fn forget(&self) {
         outgrow_history(&self.store(0)).await;
     }
@@ -73,12 +71,11 @@ impl Backend for OneReplica {
 
 pub struct ThreeReplicas {
     cluster: Cluster,
-    lost: Vec<usize>,
 }
 
 impl Backend for ThreeReplicas {
     async fn start(needs: Needs) -> Self {
-        let started = Self { cluster: Cluster::new(tuning(needs)).await, lost: Vec::new() };
+        let started = Self { cluster: Cluster::new(tuning(needs)).await };
         leader(&started, &[0, 1, 2]).await;
         started
     }
@@ -103,8 +100,6 @@ impl Backend for ThreeReplicas {
         self.cluster.start(place).await;
     }
 
-    async fn noise(&self) {}
-
     async fn forget(&self) {
         outgrow_history(&self.store(0)).await;
     }
@@ -118,12 +113,11 @@ impl Replicated for ThreeReplicas {
     async fn lose_servers(&mut self) {
         for place in [1, 2] {
             self.cluster.abort(place).await;
-            self.lost.push(place);
         }
     }
 
     async fn regain_servers(&mut self) {
-        for place in std::mem::take(&mut self.lost) {
+        for place in [1, 2] {
             self.cluster.start(place).await;
         }
     }

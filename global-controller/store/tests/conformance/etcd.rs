@@ -2,12 +2,12 @@
 //! members or compacts has one of its own, without users.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use etcd_client::Client;
 use federated_store::{EtcdConfig, EtcdTls, EtcdUser, JournalLimits, Store};
+use tokio::sync::OnceCell;
 
 use crate::backend::{Backend, Needs, Replicated};
 use crate::etcd_servers::{ROLLOUT, Servers};
@@ -16,30 +16,16 @@ use crate::etcd_servers::{ROLLOUT, Servers};
 const LEASE: Duration = Duration::from_secs(2);
 const REPLICAS: usize = 3;
 
-/// The one that tests share. Its members are children of a thread that lives as long as the process.
-static SHARED: OnceLock<Servers> = OnceLock::new();
+/// The one that tests share. Its members end with this process.
+static SHARED: OnceCell<Servers> = OnceCell::const_new();
 /// Numbers the prefixes in it.
 static PREFIXES: AtomicU64 = AtomicU64::new(1);
 
-fn shared() -> &'static Servers {
-    SHARED.get_or_init(|| {
-        let (sender, receiver) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let servers = runtime.block_on(async {
-                let mut servers = Servers::new();
-                servers.start().await;
-                servers.add_users().await;
-                servers
-            });
-            sender.send(servers).unwrap();
-            // The members end with the thread that started them.
-            loop {
-                std::thread::park();
-            }
-        });
-        receiver.recv().expect("the shared etcd didn't start; its thread says why")
-    })
+async fn start_shared() -> Servers {
+    let mut servers = Servers::new();
+    servers.start().await;
+    servers.add_users().await;
+    servers
 }
 
 fn new_prefix() -> String {
@@ -55,7 +41,7 @@ pub struct Etcd {
 
 impl Etcd {
     fn servers(&self) -> &Servers {
-        self.own.as_ref().unwrap_or_else(|| shared())
+        self.own.as_ref().or(SHARED.get()).unwrap()
     }
 
     /// The configuration of a handle.
@@ -105,7 +91,7 @@ impl Etcd {
 impl Backend for Etcd {
     async fn start(needs: Needs) -> Self {
         let own = if needs == Needs::Use {
-            tokio::task::spawn_blocking(|| shared().endpoints()).await.unwrap();
+            SHARED.get_or_init(start_shared).await;
             None
         } else {
             let mut servers = Servers::new();

@@ -1,10 +1,10 @@
 //! Processes of a real etcd, built from its Go module.
 
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use e2e::assets::{Assets, Program};
+use e2e::process::{Launch, Process};
 use e2e::progress::Progress;
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, Permission, TlsOptions};
 
@@ -23,7 +23,7 @@ pub struct Servers {
     folder: tempfile::TempDir,
     /// Each member's address for clients and for other members.
     addresses: Vec<(String, String)>,
-    running: Vec<Child>,
+    running: Vec<Process>,
     users: bool,
 }
 
@@ -69,9 +69,8 @@ impl Servers {
     pub async fn start(&mut self) {
         let assets = Assets::ensure(&[Program::Etcd], &Progress::stderr()).await.unwrap();
         for place in 0..MEMBERS {
-            let child =
-                self.command(assets.path(Program::Etcd), place).spawn().expect("failed to start etcd by setpriv");
-            self.running.push(child);
+            let launch = Launch::new(assets.path(Program::Etcd)).args(self.arguments(place));
+            self.running.push(Process::start(&launch, &self.file(&format!("log-{place}"))).unwrap());
         }
         let give_up = tokio::time::Instant::now() + PATIENCE;
         loop {
@@ -93,10 +92,7 @@ impl Servers {
 
     /// Kills all members.
     pub fn kill(&mut self) {
-        for mut child in std::mem::take(&mut self.running) {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.running.clear();
     }
 
     /// An administrator, and a user who may use our keys only.
@@ -128,41 +124,27 @@ impl Servers {
         Client::connect(self.endpoints(), Some(options)).await
     }
 
-    fn command(&self, program: &Path, place: usize) -> Command {
+    fn arguments(&self, place: usize) -> Vec<String> {
         let (client, peer) = &self.addresses[place];
         let names = self.addresses.iter().enumerate().map(|(place, (_, peer))| format!("member-{place}={peer}"));
         let members = names.collect::<Vec<_>>().join(",");
-        let log =
-            std::fs::OpenOptions::new().create(true).append(true).open(self.file(&format!("log-{place}"))).unwrap();
-        // Without anyone to end it, it ends with the thread that started it.
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL", "--"]).arg(program);
         let name = format!("member-{place}");
-        command.arg(format!("--name={name}")).arg(format!("--data-dir={}", self.file(&name).display()));
-        command.arg(format!("--listen-client-urls={client}")).arg(format!("--advertise-client-urls={client}"));
-        command.arg(format!("--listen-peer-urls={peer}")).arg(format!("--initial-advertise-peer-urls={peer}"));
-        command.arg(format!("--initial-cluster={members}")).arg("--initial-cluster-state=new");
+        let mut arguments = vec![format!("--name={name}"), format!("--data-dir={}", self.file(&name).display())];
+        arguments.extend([format!("--listen-client-urls={client}"), format!("--advertise-client-urls={client}")]);
+        arguments.extend([format!("--listen-peer-urls={peer}"), format!("--initial-advertise-peer-urls={peer}")]);
+        arguments.extend([format!("--initial-cluster={members}"), "--initial-cluster-state=new".to_owned()]);
         for (flag, name) in [("trusted-ca-file", "ca"), ("cert-file", "certificate"), ("key-file", "key")] {
             let path = self.file(name);
-            command.arg(format!("--{flag}={}", path.display())).arg(format!("--peer-{flag}={}", path.display()));
+            arguments.extend([format!("--{flag}={}", path.display()), format!("--peer-{flag}={}", path.display())]);
         }
         // Durability isn't what is tested, and a member isn't killed together with its machine here.
-        command.args(["--client-cert-auth", "--peer-client-cert-auth", "--unsafe-no-fsync", "--log-level=error"]);
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        command
+        let switches = ["--client-cert-auth", "--peer-client-cert-auth", "--unsafe-no-fsync", "--log-level=error"];
+        arguments.extend(switches.map(str::to_owned));
+        arguments
     }
 
     fn logs(&self) -> String {
         let logs = (0..MEMBERS).map(|place| std::fs::read_to_string(self.file(&format!("log-{place}"))));
         logs.map(Result::unwrap_or_default).collect::<Vec<_>>().join("\n")
-    }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        for child in &mut self.running {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }

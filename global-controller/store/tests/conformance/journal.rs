@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use federated_store::{Book, JournalRecord, Lifetime, Op, PassedLimit, Store};
 
 use crate::backend::{Backend, Needs};
-use crate::common::PATIENCE;
+use crate::common::eventually;
 
 const RUNS: Book<'static> = Book { lifetime: Lifetime::Lasting, name: "runs" };
 const OTHERS: Book<'static> = Book { lifetime: Lifetime::Lasting, name: "runs-of-others" };
@@ -60,15 +60,11 @@ pub async fn records_that_are_too_old_are_let_go_and_that_is_said<B: Backend>() 
     for n in 0..30 {
         write(&store, RUNS, 1000 + n, "of 1970").await;
     }
-    let give_up = tokio::time::Instant::now() + PATIENCE;
-    let end = loop {
+    let end = eventually(async || {
         let page = store.journal(RUNS, None, 50).await.unwrap();
-        if let (Some(end), true) = (page.end, page.records.is_empty()) {
-            break end;
-        }
-        assert!(tokio::time::Instant::now() < give_up, "they are still there: {}", page.records.len());
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    };
+        page.end.filter(|_| page.records.is_empty()).ok_or(format!("they are still there: {}", page.records.len()))
+    })
+    .await;
     assert!(end.why == PassedLimit::Age && end.until_millis >= 1029, "{end:?}");
     write(&store, RUNS, now_millis(), "new").await;
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;

@@ -1,8 +1,8 @@
 //! Reading: at once, in order, page by page.
 
 use crate::backend::{Backend, Needs, found};
-use crate::common::{delete, put, read, write};
-use federated_store::{Page, TxnOutcome};
+use crate::common::{committed, delete, put, read, write};
+use federated_store::Page;
 
 pub async fn what_one_handle_wrote_every_handle_reads<B: Backend>() {
     let backend = B::start(Needs::Use).await;
@@ -21,8 +21,7 @@ pub async fn a_deleted_key_is_gone_and_comes_back_with_a_later_revision<B: Backe
     let backend = B::start(Needs::Use).await;
     let (here, there) = (backend.store(0), backend.store(1));
     let written = write(&here, "a", "1").await;
-    let outcome = there.txn(None, vec![], vec![delete("a")]).await.unwrap();
-    let TxnOutcome::Committed { revision: deleted } = outcome else { panic!("{outcome:?}") };
+    let deleted = committed(&there, vec![], vec![delete("a")]).await;
     assert!(deleted > written);
     assert_eq!(read(&here, "a").await, None);
     assert!(here.range("", None, 10).await.unwrap().items.is_empty());
@@ -40,7 +39,7 @@ pub async fn pages_are_in_order_bounded_and_say_whether_more_follows<B: Backend>
     let backend = B::start(Needs::Use).await;
     let store = backend.store(1);
     let then = (0..7).rev().map(|n| put(&format!("p/{n}"), &n.to_string())).collect();
-    let TxnOutcome::Committed { revision } = store.txn(None, vec![], then).await.unwrap() else { panic!("no commit") };
+    let revision = committed(&store, vec![], then).await;
     let store = backend.store(2);
     let first = store.range("p/", None, 3).await.unwrap();
     assert_eq!((names(&first), first.more), (vec!["p/0", "p/1", "p/2"], true));

@@ -54,8 +54,11 @@ pub async fn a_closed_leader_is_followed_by_another_term_and_its_fence_is_void<B
 pub async fn a_leader_that_died_is_followed_by_another_term<B: Backend>() {
     let mut backend = B::start(Needs::Use).await;
     let (place, old) = leader(&backend, &all(&backend)).await;
+    let outcome = backend.store(place).txn(old.fence, vec![], vec![put("kept", "1")]).await.unwrap();
+    assert!(matches!(outcome, TxnOutcome::Committed { .. }), "{outcome:?}");
     backend.abort(place).await;
     succeeded(&mut backend, place, old.fence.unwrap()).await;
+    assert_eq!(read(&backend.store(place), "kept").await.as_deref(), Some("1"));
     backend.end().await;
 }
 
@@ -69,7 +72,7 @@ async fn succeeded<B: Backend>(backend: &mut B, place: usize, old: Fence) {
     let new = leading.fence.unwrap();
     assert!(new > old, "{new:?} after {old:?}");
     let store = backend.store(next);
-    assert_eq!(store.txn(Some(old), vec![], vec![put("a", "old")]).await.unwrap(), TxnOutcome::Fenced);
+    assert_eq!(store.txn(Some(old), vec![], vec![put("kept", "old")]).await.unwrap(), TxnOutcome::Fenced);
     let outcome = store.txn(Some(new), vec![], vec![put("a", "new")]).await.unwrap();
     assert!(matches!(outcome, TxnOutcome::Committed { .. }), "{outcome:?}");
     if backend.places() > 1 {

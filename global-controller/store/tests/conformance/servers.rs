@@ -3,7 +3,7 @@
 use federated_store::{ReadError, Store, TxnOutcome, WatchEvent, WriteError};
 
 use crate::backend::{Needs, Replicated, all, leader};
-use crate::common::{PATIENCE, next_event, put, read, write};
+use crate::common::{next_event, put, read, until_view, write};
 
 pub async fn without_servers_nothing_is_answered_and_what_was_not_applied_never_is<B: Replicated>() {
     let mut backend = B::start(Needs::Stopping).await;
@@ -11,8 +11,7 @@ pub async fn without_servers_nothing_is_answered_and_what_was_not_applied_never_
     write(&store, "a", "before").await;
     backend.lose_servers().await;
     let during = attempts(&store, "during").await;
-    let fenceless = async { store.leadership().wait_for(|view| view.fence.is_none()).await.map(|_| ()) };
-    tokio::time::timeout(PATIENCE, fenceless).await.expect("a leader of nothing").unwrap();
+    until_view(&store, |view| view.fence.is_none(), "a leader of nothing").await;
     let after = attempts(&store, "after").await;
     // It is known by now that nobody is there. One that the deadline cut off while it was sent may still be unknown.
     let certain = after.iter().any(|(_, error)| matches!(error, WriteError::NotApplied { .. }));
@@ -39,11 +38,7 @@ async fn attempts(store: &Store, prefix: &str) -> Vec<(String, WriteError)> {
             (key, refused.expect_err("answered without servers"))
         })
     });
-    let mut refused = Vec::new();
-    for attempt in attempts.collect::<Vec<_>>() {
-        refused.push(attempt.await.unwrap());
-    }
-    refused
+    futures::future::try_join_all(attempts).await.unwrap()
 }
 
 pub async fn a_watch_outlives_an_outage_without_a_gap<B: Replicated>() {

@@ -1,16 +1,9 @@
 //! Writing: all or nothing, under conditions, within limits.
 
-use federated_store::{MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, Store, TxnOutcome, WatchEvent, WriteError};
+use federated_store::{MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Store, TxnOutcome, WatchEvent, WriteError};
 
 use crate::backend::{Backend, Needs, found};
-use crate::common::{absent, at, delete, next_event, put, read, write};
-
-async fn committed(store: &Store, when: Vec<federated_store::When>, then: Vec<Op>) -> u64 {
-    match store.txn(None, when, then).await.unwrap() {
-        TxnOutcome::Committed { revision } => revision,
-        other => panic!("not committed: {other:?}"),
-    }
-}
+use crate::common::{absent, at, committed, delete, next_event, put, read, write};
 
 pub async fn a_transaction_happens_only_when_all_its_conditions_hold<B: Backend>() {
     let backend = B::start(Needs::Use).await;
@@ -125,7 +118,8 @@ pub async fn a_transaction_without_effect_takes_no_revision<B: Backend>() {
 pub async fn concurrent_increments_lose_nothing<B: Backend>() {
     let backend = B::start(Needs::Use).await;
     write(&backend.store(0), "n", "0").await;
-    let tasks: Vec<_> = (0..9).map(|task| tokio::spawn(increment(backend.store(task), 20))).collect();
+    let has_elections = backend.places() > 1;
+    let tasks: Vec<_> = (0..9).map(|task| tokio::spawn(increment(backend.store(task), 20, has_elections))).collect();
     for task in tasks {
         task.await.unwrap();
     }
@@ -133,7 +127,7 @@ pub async fn concurrent_increments_lose_nothing<B: Backend>() {
     backend.end().await;
 }
 
-async fn increment(store: Store, times: usize) {
+async fn increment(store: Store, times: usize, has_elections: bool) {
     let mut done = 0;
     while done < times {
         let before = found(&store, "n").await;
@@ -141,7 +135,8 @@ async fn increment(store: Store, times: usize) {
         let then = vec![put("n", &(value + 1).to_string())];
         match store.txn(None, vec![at("n", before.revision)], then).await {
             Ok(TxnOutcome::Committed { .. }) => done += 1,
-            Ok(TxnOutcome::Conflict { .. }) | Err(WriteError::NotApplied { .. }) => {}
+            Ok(TxnOutcome::Conflict { .. }) => {}
+            Err(WriteError::NotApplied { .. }) if has_elections => {}
             other => panic!("{other:?}"),
         }
     }

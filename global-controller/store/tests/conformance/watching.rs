@@ -1,14 +1,10 @@
 //! Watching: whole revisions, in order, without a gap, or word that there is one.
 
-use federated_store::{Change, Store, WatchEvent};
+use federated_store::{Store, WatchEvent};
 use futures::StreamExt as _;
 
 use crate::backend::{Backend, Needs};
-use crate::common::{PATIENCE, delete, next_event, put, write};
-
-fn change(key: &str, value: Option<&str>) -> Change {
-    Change { key: key.into(), value: value.map(|value| value.to_owned().into()) }
-}
+use crate::common::{PATIENCE, change, committed, delete, next_event, put, write};
 
 pub async fn a_watch_tells_whole_revisions_in_order_from_where_it_was_asked<B: Backend>() {
     let backend = B::start(Needs::Use).await;
@@ -17,15 +13,8 @@ pub async fn a_watch_tells_whole_revisions_in_order_from_where_it_was_asked<B: B
     let mut late = backend.store(2).watch("w/", first);
     write(&store, "other", "1").await;
     let then = vec![put("w/b", "1"), put("other", "2"), put("w/a", "2")];
-    let second = store.txn(None, vec![], then).await.unwrap();
-    let third = store.txn(None, vec![], vec![delete("w/a"), put("w/c", "")]).await.unwrap();
-    let (
-        federated_store::TxnOutcome::Committed { revision: second },
-        federated_store::TxnOutcome::Committed { revision: third },
-    ) = (second, third)
-    else {
-        panic!("not committed")
-    };
+    let second = committed(&store, vec![], then).await;
+    let third = committed(&store, vec![], vec![delete("w/a"), put("w/c", "")]).await;
     let mut early = store.watch("w/", first - 1);
     let changes = vec![change("w/a", Some("1"))];
     assert_eq!(next_event(&mut early).await, WatchEvent::Changes { revision: first, changes });
@@ -105,9 +94,7 @@ async fn write_many(store: Store, writer: usize, count: usize) -> Vec<(u64, Stri
     for n in 0..count {
         let key = format!("k/{writer}/{n}");
         let then = vec![put(&key, "v"), put(&format!("k/{writer}"), "v")];
-        let outcome = store.txn(None, vec![], then).await.unwrap();
-        let federated_store::TxnOutcome::Committed { revision } = outcome else { panic!("{outcome:?}") };
-        written.push((revision, key));
+        written.push((committed(&store, vec![], then).await, key));
     }
     written
 }

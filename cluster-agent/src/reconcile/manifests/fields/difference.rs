@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::super::path::reads;
-use super::{FieldSet, IDENTITY, Step, at, managed_of};
+use super::{FieldSet, Step, managed_of};
 
 /// Fields that a control plane fills in by itself, whoever has applied the rest of the object: the kind (any, if it is
 /// empty), the field that they are in, and their name. They are never taken for something that is left over.
@@ -105,17 +105,6 @@ impl FieldSet {
     fn leaf() -> Self {
         Self { itself: true, ..Self::default() }
     }
-
-    fn without_identity(mut self) -> Self {
-        for name in ["apiVersion", "kind", "status"] {
-            self.remove(&[name]);
-        }
-        for name in IDENTITY {
-            self.remove(&["metadata", name]);
-        }
-        self.remove(&["metadata", "labels", crds::ROLLOUT_LABEL]);
-        self
-    }
 }
 
 /// The step to an element of a list whose other elements are known by such steps; none: the list is one value.
@@ -201,7 +190,7 @@ impl<'a> Place<'a> {
     /// The place that is one step further.
     fn then(self, step: &'a Step) -> Self {
         let within = |set: Option<&'a FieldSet>| set.and_then(|set| set.below.get(step));
-        let value = |value: Option<&'a Value>| value.and_then(|value| at(value, step));
+        let value = |value: Option<&'a Value>| value.and_then(|value| step.find(value));
         Self {
             kind: self.kind,
             parent: if let Step::Field(name) = step { name } else { self.parent },

@@ -172,7 +172,7 @@ fn held(draft: &mut Draft<'_>, run: &Run) -> Vec<String> {
         RollbackMode::Manual => &[Place::OwnedByGit, Place::Overdue, Place::Sick][..],
         RollbackMode::Automatic => &[Place::OwnedByGit],
     };
-    places.iter().flat_map(|place| tally.names(*place)).collect()
+    places.iter().flat_map(|place| tally.roster.names(*place)).collect()
 }
 
 /// Gives held members their assignment under a new fence, and all their time.

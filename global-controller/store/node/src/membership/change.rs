@@ -6,7 +6,6 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType};
-use serde::{Deserialize, Serialize};
 
 use crate::RequestId;
 use crate::codec::{self, Reader, Writer};
@@ -23,7 +22,7 @@ const REMOVE: u8 = 3;
 
 /// A change of the membership. Changes follow one another, and each moves at most one vote, so that the majorities
 /// before and after it overlap.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names of the fields say it")]
 pub enum MembershipChange {
     /// A new replica follows without a vote.
@@ -147,10 +146,7 @@ impl MembershipChange {
 
     fn decode(bytes: Bytes) -> Result<Self, codec::Error> {
         let mut reader = Reader::new(bytes);
-        match reader.u8("change version")? {
-            ENCODING_VERSION => {}
-            found => return Err(codec::Error::Unknown { field: "change version", found: found.into() }),
-        }
+        reader.version("change version", ENCODING_VERSION)?;
         let (kind, number) = (reader.u8("change")?, reader.u64("number")?);
         let change = match kind {
             ADD_LEARNER => Self::AddLearner { number, info: ReplicaInfo::decode(&mut reader)? },

@@ -247,6 +247,12 @@ impl Cluster {
         self.settle();
     }
 
+    pub fn ticks(&mut self, count: usize) {
+        for _ in 0..count {
+            self.tick();
+        }
+    }
+
     /// Delivers messages until there are none.
     pub fn settle(&mut self) {
         while let Some(message) = self.wire.pop_front() {

@@ -1,10 +1,8 @@
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
-use store_node::{Batch, DurableLog, Entry, HardState, Membership, Position, SnapshotMeta};
+use store_node::{Batch, Entry, HardState, Membership, Position, SnapshotMeta};
 use tokio_util::sync::CancellationToken;
 
 use super::record::RecordView;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use store_node::{Batch, DurableLog, Entry, HardState, Position, entry_bytes};
+use store_node::{Batch, Entry, HardState, Position, entry_bytes};
 
 use super::record::{self, Header};
 use super::recovery::{Scan, ScannedFile};
@@ -105,6 +105,22 @@ impl Wal {
             _lock: lock,
         };
         Ok((wal, LogContents { hard_state, entries: scan.entries }))
+    }
+
+    /// Writes the batches in order and returns once all that must be flushed are, with as few flushes as it can. After an
+    /// error the replica ends, as it can no longer tell what is on its disk.
+    pub(crate) fn write(&mut self, batches: &[Batch]) -> Result<(), Error> {
+        for batch in batches {
+            self.add(batch)?;
+        }
+        self.write_out()?;
+        if batches.iter().any(|batch| batch.must_sync) {
+            self.sync()?;
+            self.promised = self.written;
+            self.free();
+        }
+        self.update_room();
+        Ok(())
     }
 
     /// Bears witness that everything was flushed, when no record on disk says so yet: damage to the last flushed
@@ -232,24 +248,6 @@ impl Wal {
         self.next = self.next.take().or_else(|| self.preparer.poll());
         let next = self.next.as_ref().map_or(0, |next| next.bytes);
         self.space.set_room(self.current.bytes - self.offset + next);
-    }
-}
-
-impl DurableLog for Wal {
-    type Error = Error;
-
-    fn write(&mut self, batches: &[Batch]) -> Result<(), Error> {
-        for batch in batches {
-            self.add(batch)?;
-        }
-        self.write_out()?;
-        if batches.iter().any(|batch| batch.must_sync) {
-            self.sync()?;
-            self.promised = self.written;
-            self.free();
-        }
-        self.update_room();
-        Ok(())
     }
 }
 

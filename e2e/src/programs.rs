@@ -9,7 +9,7 @@ use tokio::sync::OnceCell;
 use crate::assets::run_build;
 use crate::process::Launch;
 use crate::progress::{Progress, human};
-use crate::repository;
+use crate::{disk, repository};
 
 /// The variable that names a folder with our programs, such as those of a release; nothing is built then.
 const PROGRAMS: &str = "PROGRAMS";
@@ -17,7 +17,7 @@ const WHAT: &str = "global-controller, cluster-agent and the kubectl plugin";
 
 /// Our own programs, as they were built from this workspace.
 #[derive(Clone, Debug)]
-pub struct Programs {
+pub struct OwnPrograms {
     /// The controller.
     pub controller: PathBuf,
     /// The agent.
@@ -26,27 +26,22 @@ pub struct Programs {
     pub plugin: PathBuf,
 }
 
-impl Programs {
-    /// Builds them, or finds them built.
+impl OwnPrograms {
+    /// Builds them, once in the life of this process: tests start many playgrounds.
     pub async fn ensure(logs: &Path, progress: &Progress) -> Result<Self> {
-        ensure(logs, progress).await
+        static BUILT: OnceCell<OwnPrograms> = OnceCell::const_new();
+        BUILT.get_or_try_init(|| build(logs, progress)).await.cloned()
     }
-}
-
-/// Our programs, built once in the life of this process: tests start many playgrounds.
-pub(super) async fn ensure(logs: &Path, progress: &Progress) -> Result<Programs> {
-    static BUILT: OnceCell<Programs> = OnceCell::const_new();
-    BUILT.get_or_try_init(|| build(logs, progress)).await.cloned()
 }
 
 /// Builds them, in the profile of this very program; when nothing changed, cargo only says where they are. The whole
 /// workspace is named, as in the Makefile: features are unified over what is named, and another choice would be another
 /// build of half the dependencies.
-async fn build(logs: &Path, progress: &Progress) -> Result<Programs> {
+async fn build(logs: &Path, progress: &Progress) -> Result<OwnPrograms> {
     if let Some(folder) = std::env::var_os(PROGRAMS).map(PathBuf::from) {
         progress.line(format!("{WHAT} are taken from {}", folder.display()));
         let program = |name| folder.join(name);
-        return Ok(Programs {
+        return Ok(OwnPrograms {
             controller: program("global-controller"),
             agent: program("cluster-agent"),
             plugin: program("kubectl-clusterrollout"),
@@ -63,9 +58,9 @@ async fn build(logs: &Path, progress: &Progress) -> Result<Programs> {
     let compiled = |log: &str| log.lines().filter(|line| line.trim_start().starts_with("Compiling")).count();
     let far = |log: &str| format!("compiled {} packages", compiled(log));
     let took = run_build(&launch, &log, WHAT, progress, far).await?;
-    let text = std::fs::read_to_string(&log).with_context(|| format!("failed to read \"{}\"", log.display()))?;
+    let text = disk::read(&log)?;
     progress.line(format!("built {WHAT} in {}", human(took)));
-    Ok(Programs {
+    Ok(OwnPrograms {
         controller: executable(&text, "global-controller")?,
         agent: executable(&text, "cluster-agent")?,
         plugin: executable(&text, "kubectl-clusterrollout")?,
