@@ -1,7 +1,7 @@
 //! Taking an assignment in: one function for both transports. Client required.
 //!
-//! The mark rises before the object is written, and the object is written only over what was read, so a crash at
-//! any point and any order of deliveries leave the highest fence in force.
+//! The mark, which is the highest fence seen for a workload, is stored first. The assignment is then written on condition
+//! that it is unchanged since it was read. So any crash and any order of deliveries leave the highest fence in force.
 
 pub mod fences;
 pub mod marks;
@@ -96,7 +96,7 @@ pub enum Error {
         message: String,
     },
     /// Others were faster each time.
-    #[error("the assignment met others {ATTEMPTS} times")]
+    #[error("writing the assignment conflicted with another write {ATTEMPTS} times")]
     Busy,
     /// The local API server is not there.
     #[error(transparent)]
@@ -266,12 +266,17 @@ fn not_written(error: cluster::Error) -> Error {
 
 /// The answer to a withdrawal of what is not there.
 fn gone(assignment: &RolloutAssignment) -> Report {
-    direct(assignment, Outcome::Withdrawn, "there was no assignment any more", Timestamp::now())
+    unstored_report(assignment, Outcome::Withdrawn, "there was no assignment any more", Timestamp::now())
 }
 
-/// An answer that no local object holds. Nothing tells the last sequence, but the time in milliseconds is above those
-/// of all statuses before, and below those of all to come: see [`Assignment::next_sequence`].
-pub(crate) fn direct(assignment: &RolloutAssignment, outcome: Outcome, message: &str, now: Timestamp) -> Report {
+/// A report that is not stored as a status in the member. Its sequence number is the time in milliseconds, which is above
+/// those of all earlier statuses and below those of all later ones: see [`Assignment::next_sequence`].
+pub(crate) fn unstored_report(
+    assignment: &RolloutAssignment,
+    outcome: Outcome,
+    message: &str,
+    now: Timestamp,
+) -> Report {
     let status = RolloutAssignmentStatus {
         fence: assignment.spec.fence,
         sequence: now.as_millisecond(),

@@ -21,7 +21,7 @@ use crate::lease::{Keeper, LeaseWatch};
 use crate::metrics::{GaugeGuard, Metrics};
 use crate::operations::Vitals;
 use crate::options::Care;
-use crate::prometheus::{Beside, Inquirer};
+use crate::prometheus::{Inquirer, MemberPrometheus};
 use crate::reconcile::Reconciler;
 use crate::reconcile::causes::Causes;
 use crate::reconcile::contention::Repairs;
@@ -49,7 +49,7 @@ pub struct Surroundings {
     /// The hub.
     pub hub: Hub,
     /// The Prometheus beside the member, if there is one to ask.
-    pub prometheus: Option<Beside>,
+    pub prometheus: Option<MemberPrometheus>,
     /// Figures about this process.
     pub metrics: Arc<Metrics>,
 }

@@ -9,7 +9,7 @@ use reqwest::Url;
 use crate::host::HostOptions;
 use crate::inventory::InventoryOptions;
 use crate::logging::LogFormat;
-use crate::prometheus::Beside;
+use crate::prometheus::MemberPrometheus;
 use crate::reconcile::grounds::Grounds;
 
 /// URLs of the hub at most: more than any number of controller replicas; the chart allows as many.
@@ -116,7 +116,7 @@ pub struct Settings {
     /// Kubeconfig, or in-cluster.
     pub kubeconfig: Option<PathBuf>,
     /// The Prometheus of this cluster.
-    pub prometheus: Option<Beside>,
+    pub prometheus: Option<MemberPrometheus>,
     /// The bounds within which the member is looked after.
     pub care: Care,
 }
@@ -152,7 +152,7 @@ impl Options {
         let (hub, proxy) = (hub_urls(&hub, &mut problems), proxy_of(proxy, &mut problems));
         let mut keep = |parsed: Result<Url, String>| parsed.map_err(|problem| problems.push(problem)).ok();
         let prometheus = prometheus_url.as_deref().and_then(|text| keep(prometheus_url_of(text)));
-        let prometheus = prometheus.map(|url| Beside { url, token_file, ca_file });
+        let prometheus = prometheus.map(|url| MemberPrometheus { url, token_file, ca_file });
         let listen = address("--listen", &listen, own, &mut problems);
         match (listen, address("--operations", &operations, own, &mut problems)) {
             (Some(listen), Some(operations)) if problems.is_empty() => {

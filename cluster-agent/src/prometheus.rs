@@ -37,7 +37,7 @@ const MAX_WORDS_CHARS: usize = 256;
 
 /// The address of Prometheus, and the files that are needed to ask it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Beside {
+pub struct MemberPrometheus {
     /// Base URL, http or https.
     pub url: Url,
     /// File with a bearer token; read again for each inquiry.
@@ -64,7 +64,7 @@ enum Error {
 pub struct Inquirer {
     member: String,
     hub: Arc<Hub>,
-    beside: Option<Beside>,
+    beside: Option<MemberPrometheus>,
     /// The client, and the certificates that it was made with.
     client: Mutex<Option<(Option<Vec<u8>>, Client)>>,
     places: Arc<Semaphore>,
@@ -73,7 +73,7 @@ pub struct Inquirer {
 
 impl Inquirer {
     /// An inquirer that asks `beside`; without it every answer is that there is no Prometheus.
-    pub fn new(member: &str, hub: Arc<Hub>, beside: Option<Beside>, metrics: Arc<Metrics>) -> Self {
+    pub fn new(member: &str, hub: Arc<Hub>, beside: Option<MemberPrometheus>, metrics: Arc<Metrics>) -> Self {
         let places = Arc::new(Semaphore::new(MAX_INQUIRIES));
         Self { member: member.to_owned(), hub, beside, client: Mutex::default(), places, metrics }
     }
@@ -140,7 +140,7 @@ impl Inquirer {
         stream::iter(asked.collect::<Vec<_>>()).buffered(AT_ONCE).collect().await
     }
 
-    async fn ready(&self, beside: &Beside) -> Result<(Client, Option<HeaderValue>), Error> {
+    async fn ready(&self, beside: &MemberPrometheus) -> Result<(Client, Option<HeaderValue>), Error> {
         let token = match &beside.token_file {
             Some(path) => Some(token(path).await?),
             None => None,
@@ -209,7 +209,7 @@ mod tests {
 
     const VECTOR: &str = r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"0.5"]},{"metric":{"a":"b"},"value":[1,"NaN"]}]}}"#;
 
-    fn inquirer(beside: Option<Beside>) -> Inquirer {
+    fn inquirer(beside: Option<MemberPrometheus>) -> Inquirer {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let hub = Arc::new(Hub::new(Client::new(), Vec::new()));
         Inquirer::new("m1", hub, beside, Arc::default())
@@ -238,7 +238,7 @@ mod tests {
         std::fs::create_dir_all(&folder).unwrap();
         let token_file = folder.join("token");
         std::fs::write(&token_file, "wrong\n").unwrap();
-        let beside = Beside { url: prometheus().await, token_file: Some(token_file.clone()), ca_file: None };
+        let beside = MemberPrometheus { url: prometheus().await, token_file: Some(token_file.clone()), ca_file: None };
         let inquirer = inquirer(Some(beside));
         let queries = ["up".to_owned()];
         let ask = || inquirer.answers(&queries, 1_700_000_000_250, Duration::from_secs(5));

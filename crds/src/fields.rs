@@ -19,7 +19,7 @@ pub const CLUSTER: &str = "{{cluster}}";
 const IMAGE: (&str, &str) = ("spec.template.spec.containers[name=", "].image");
 
 /// The object that exists in each member, and the fields of it that are the change. The agent changes these and nothing
-/// else, and gives them back as they were.
+/// else, and a rollback restores them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("(has(self.apiVersion) && self.apiVersion != 'apps/v1') || self.kind in ['Deployment', 'StatefulSet', 'DaemonSet']").message("kind must be Deployment, StatefulSet or DaemonSet; one of another API group needs its apiVersion, too").reason(Reason::FieldValueInvalid).field_path(".kind"))]
@@ -61,8 +61,8 @@ pub struct Workload {
     #[serde(default, skip_serializing_if = "Location::is_member")]
     pub location: Location,
     /// The new images by container name, for example `app: "registry/checkout@sha256:…"`. Containers and init
-    /// containers that are not named keep their image. Beside set, and of kinds of other API groups, containers only: the
-    /// image of an init container is a field for set there. 1 to 32 entries; an image has 1 to 512 characters.
+    /// containers that are not named keep their image. If `set` is used too, or the kind is not of apps/v1, the image of an
+    /// init container must be given in `set`. 1 to 32 entries; an image has 1 to 512 characters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "images_schema")]
     #[x_kube(validation = Rule::new("self.all(name, name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(name) <= 63)").message("each key must be the name of a container: a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid))]
@@ -269,7 +269,7 @@ impl fmt::Display for FieldsPayload {
 pub struct AssignedFields {
     /// The object, which has to exist.
     pub object: ObjectRef,
-    /// The fields and their values. For Return only the object counts.
+    /// The fields and their values. An assignment with the intent Return ignores them.
     #[schemars(length(max = 48))]
     pub set: Vec<FieldValue>,
 }

@@ -13,9 +13,9 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PlanRequest {
-    /// The rollout; it need not be on the hub. With its uid there, what it holds already is no conflict.
+    /// The rollout; it need not be on the hub. If it has the uid of one that is, that one's claims are no conflict.
     pub rollout: ClusterScopeRollout,
-    /// Members as they would be beside the rollout, in the place of those of the same names on the hub, or new ones.
+    /// Members that would be applied together with the rollout. Each replaces the one of its name on the hub, or is new.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<MemberCluster>,
     /// Seconds of the past over which the rollout's gates are to be tried: 60 to 2592000 (30 days); none: they are not.
@@ -139,8 +139,8 @@ pub struct PlannedMetric {
     pub must: String,
 }
 
-/// The results that the gates of a rollout would have had in the past, if its pauses had been then. Members ran what
-/// they ran: a gate that fails here fails on what is thought to be good.
+/// The results that the gates of a rollout would have had in the past, if its pauses had been then. The data are of
+/// earlier revisions: a gate that fails here fails on what is thought to be good.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackTest {

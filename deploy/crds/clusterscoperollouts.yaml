@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+de3d2e3f
+    rollout.example.com/release: 0.1.0+be54283c
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -913,8 +913,8 @@ spec:
                       type: string
                     description: |-
                       The new images by container name, for example `app: "registry/checkout@sha256:…"`. Containers and init
-                      containers that are not named keep their image. Beside set, and of kinds of other API groups, containers only: the
-                      image of an init container is a field for set there. 1 to 32 entries; an image has 1 to 512 characters.
+                      containers that are not named keep their image. If `set` is used too, or the kind is not of apps/v1, the image of an
+                      init container must be given in `set`. 1 to 32 entries; an image has 1 to 512 characters.
                     maxProperties: 32
                     minProperties: 1
                     type: object

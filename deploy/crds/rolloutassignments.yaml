@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+a3fc28db
+    rollout.example.com/release: 0.1.0+dac742b6
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -117,7 +117,7 @@ spec:
                         - name
                         type: object
                       set:
-                        description: The fields and their values. For Return only the object counts.
+                        description: The fields and their values. An assignment with the intent Return ignores them.
                         items:
                           description: A field of an object, and its value.
                           properties:

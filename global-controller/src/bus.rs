@@ -33,13 +33,13 @@ pub(crate) enum Change {
         /// The member's name.
         name: String,
     },
-    /// The figures of a member by what its agent says, such as its workloads and nodes; the rollouts concerned are told
-    /// of it apart.
+    /// The figures of a member by what its agent says, such as its workloads and nodes; each rollout concerned gets a
+    /// change of its own.
     Workloads {
         /// The member.
         member: String,
     },
-    /// Claims on an object, or a rollout of it on the hub: others that wait for claims on it may go on.
+    /// A claim on an object was taken or released, or a rollout of it has changed: those that wait for it may go on.
     Claims {
         /// The object, in whichever member.
         target: Target,

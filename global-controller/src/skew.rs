@@ -64,7 +64,7 @@ async fn compare(store: &Store, metrics: &Metrics, clock_off: &watch::Sender<boo
     } else {
         tracing::info!(off_millis = off, "the clock agrees with those of the other replicas again");
     }
-    store.stand(!is_off).await;
+    store.stand_for_election(!is_off).await;
 }
 
 /// The number of milliseconds by which another replica's clock is ahead of this one.
@@ -73,7 +73,7 @@ async fn offset(client: &reqwest::Client, url: &str) -> Option<Millis> {
     let answer = client.get(format!("{}/v1/time", url.trim_end_matches('/'))).timeout(DEADLINE).send().await.ok()?;
     let Time { unix_millis } = answer.error_for_status().ok()?.json().await.ok()?;
     let answered_at = clock::now_millis();
-    // Half of the way each; a clock that was set in between gives another result in 2 s.
+    // Question and answer are taken to be equally slow. If a clock was set in between, the next round corrects that.
     Some(unix_millis - i64::midpoint(asked_at, answered_at))
 }
 

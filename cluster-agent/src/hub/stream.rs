@@ -13,7 +13,7 @@ use super::outbox::Outbox;
 use super::progress::{IntakeResult, Progress};
 use super::resync::Resync;
 use super::{DEADLINE, Hub, refused, upload};
-use crate::accept::{self, Acceptance, Acceptor, Source, direct};
+use crate::accept::{self, Acceptance, Acceptor, Source, unstored_report};
 use crate::logging::with_causes;
 use crate::metrics::{GaugeGuard, Metrics};
 use crate::prometheus::Inquirer;
@@ -153,7 +153,7 @@ impl Stream {
             }
             Err(error @ accept::Error::Full(_)) => (error, IntakeResult::NoRoom),
             Err(accept::Error::Refused { message }) => {
-                self.outbox.put(direct(assignment, Outcome::Refused, &message, Timestamp::now()));
+                self.outbox.put(unstored_report(assignment, Outcome::Refused, &message, Timestamp::now()));
                 (accept::Error::Refused { message }, IntakeResult::Refused)
             }
             Err(error) => return Err(error.into()),

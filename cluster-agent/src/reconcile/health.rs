@@ -15,7 +15,7 @@ pub struct Health {
     pub observation: WorkloadObservation,
     /// The message for people.
     pub message: String,
-    /// True if only a person can make room for the pods that are missing, while as many as can be are available: the
+    /// True if nothing is broken, but the update goes on only when a person deletes old pods: the
     /// strategy is `OnDelete`, or a node that is down holds the workload.
     pub awaits_owner: bool,
     /// The reason why the workload isn't healthy, in one sentence, as far as that is known.
@@ -65,7 +65,7 @@ fn has_old_pods(workload: &Workload) -> bool {
     matches!(workload.strategy, Strategy::Partition(_)) && workload.updated < workload.desired
 }
 
-/// True if old pods are all that is missing, and nothing is broken: a pod that is starting, or never becomes ready, is
+/// True if only old pods are left to delete, and nothing is broken: a pod that is starting, or never becomes ready, is
 /// not available, and is no matter for the owner.
 fn awaits_owner(workload: &Workload) -> bool {
     let Workload { desired, total, updated, available, .. } = workload;
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn semantics_19_a_daemon_set_counts_nodes_and_none_is_healthy() {
+    fn semantics_19_a_daemon_set_counts_nodes_and_is_healthy_without_any() {
         check(
             DAEMON_SET,
             &[

@@ -146,7 +146,7 @@ mod tests {
     fn a_status_after_a_direct_report_has_a_higher_sequence() {
         let assignment = assignment(5);
         let said_at = Timestamp::from_millisecond(1_800_000_000_000).unwrap();
-        let direct = crate::accept::direct(&assignment, Outcome::Refused, "invalid", said_at);
+        let direct = crate::accept::unstored_report(&assignment, Outcome::Refused, "invalid", said_at);
         let status = next(&as_read(&assignment), answer(Outcome::Progressing, ""), Time(said_at)).unwrap();
         assert_eq!(status.fence, direct.status.fence);
         assert!(status.sequence > direct.status.sequence);

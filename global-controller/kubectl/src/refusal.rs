@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// The least likeness of two names where one is a slip of the other: 1 is the same.
 const ALIKE: f64 = 0.85;
-/// The same for a field that stands elsewhere, of which there are many.
+/// The least likeness for a field that stands elsewhere, of which there are many.
 const SURELY_ALIKE: f64 = 0.95;
 /// Fields that people write into metadata, of which the definitions say nothing.
 const METADATA: [&str; 5] = ["annotations", "finalizers", "labels", "name", "namespace"];

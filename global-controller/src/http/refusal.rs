@@ -28,7 +28,7 @@ pub(crate) enum Refusal {
     /// The store can't be written now.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// What the caller sent can't be made a record.
+    /// The caller's data can't be made a record.
     #[error(transparent)]
     Encode(#[from] serde_json::Error),
 }

@@ -85,7 +85,7 @@ async fn one(intake: &Intake, report: Report) -> Result<(), Refusal> {
             return Ok(());
         }
     }
-    Err(Refusal::Unavailable("the report met others; try again".to_owned()))
+    Err(Refusal::Unavailable("writing the report conflicted with other writes; try again".to_owned()))
 }
 
 /// True if the report answers an assignment that the store never gave.

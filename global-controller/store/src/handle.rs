@@ -218,7 +218,7 @@ impl Embedded {
     }
 
     /// Allows or forbids this replica to lead. One that may not hands leadership over and doesn't campaign.
-    pub async fn stand(&self, stands: bool) {
+    pub async fn stand_for_election(&self, stands: bool) {
         self.shared.tell(Command::Stand(stands)).await;
     }
 

@@ -68,7 +68,7 @@ async fn another_replica_leads_after_the_leader_was_closed_and_nothing_acknowled
 async fn semantics_39_a_leader_that_may_not_stand_gives_leadership_up_and_takes_writes_as_ever() {
     let mut cluster = Cluster::new(Tuning::default()).await;
     let first = cluster.leader().await;
-    cluster.store(first).embedded().unwrap().stand(false).await;
+    cluster.store(first).embedded().unwrap().stand_for_election(false).await;
     let mut leadership = cluster.store(first).leadership();
     leadership.wait_for(|view| view.fence.is_none() && view.leader.is_some()).await.unwrap();
     let second = cluster.leader().await;

@@ -27,6 +27,7 @@ pub(crate) struct Reads {
     node: u64,
     boot: u64,
     counter: u64,
+    /// A fault that the simulation puts in on purpose, to prove that its checks find it; none in a real store.
     deviation: Deviation,
     now: u64,
     waiting: Vec<Read>,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use store_node::{KeyValue, Position, Table, Versioned};
 
 use super::{Error, Origin, Summary};
-use crate::disk::snapshot::Beside;
+use crate::disk::snapshot::BackupExtras;
 use crate::disk::{files, snapshot};
 use crate::journal::lacking;
 
@@ -168,7 +168,7 @@ impl Drop for UnnamedFile {
 pub(super) fn save(path: &Path, table: &Table, origin: &Origin, journal: &Path) -> Result<Summary, Error> {
     let (unnamed, file) = UnnamedFile::create(path)?;
     let mut output = BufWriter::new(file);
-    let written = snapshot::write(&mut output, table, Some(Beside { origin, journal }));
+    let written = snapshot::write(&mut output, table, Some(BackupExtras { origin, journal }));
     written.map_err(|source| Error::Snapshot { path: path.to_owned(), source })?;
     let file = output.into_inner().map_err(io::IntoInnerError::into_error);
     let file = file.map_err(|source| Error::Io { path: path.to_owned(), source })?;

@@ -58,7 +58,7 @@ pub(crate) struct Origin {
 
 /// The parts of a backup beside the state.
 #[derive(Clone, Copy)]
-pub(crate) struct Beside<'a> {
+pub(crate) struct BackupExtras<'a> {
     pub(crate) origin: &'a Origin,
     /// The folder with the sealed files of the journal.
     pub(crate) journal: &'a Path,
@@ -145,7 +145,7 @@ pub(crate) fn load(path: &Path) -> Result<Table, Error> {
 }
 
 /// Writes the table as a snapshot; with something beside it is a backup.
-pub(crate) fn write(output: &mut impl Write, table: &Table, beside: Option<Beside<'_>>) -> Result<(), Error> {
+pub(crate) fn write(output: &mut impl Write, table: &Table, beside: Option<BackupExtras<'_>>) -> Result<(), Error> {
     output.write_all(&MAGIC)?;
     write_block(output, header(table))?;
     let mut block = new_block();
@@ -158,7 +158,7 @@ pub(crate) fn write(output: &mut impl Write, table: &Table, beside: Option<Besid
         }
     }
     write_block(output, block)?;
-    if let Some(Beside { origin: Origin { cluster, replica, taken_seconds }, journal }) = beside {
+    if let Some(BackupExtras { origin: Origin { cluster, replica, taken_seconds }, journal }) = beside {
         let mut block = Writer::with_capacity(256);
         block.u8(ORIGIN);
         block.bytes(cluster.as_bytes());
@@ -362,7 +362,7 @@ mod tests {
         let mut bytes = Vec::new();
         let (cluster, replica) = ("a".to_owned(), "b".to_owned());
         let origin = Origin { cluster, replica, taken_seconds: 1 };
-        write(&mut bytes, &table(20), Some(Beside { origin: &origin, journal: Path::new("") })).unwrap();
+        write(&mut bytes, &table(20), Some(BackupExtras { origin: &origin, journal: Path::new("") })).unwrap();
         for place in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[place] ^= 4;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::admission::{self, Refusal};
 use super::hello::describe;
 use super::snapshots::CHUNK_BYTES;
-use crate::disk::snapshot::{self, Beside, Origin};
+use crate::disk::snapshot::{self, BackupExtras, Origin};
 use crate::handle::{READ_DEADLINE, Shared};
 
 /// Chunks on their way: enough that writer and network work at the same time.
@@ -65,7 +65,7 @@ pub(crate) async fn send(State(shared): State<Arc<Shared>>, request: Request) ->
             taken_seconds: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
         };
         let mut chunks = Chunks { waiting: Vec::with_capacity(CHUNK_BYTES), sender };
-        let beside = Beside { origin: &origin, journal: &sending.layout.journal() };
+        let beside = BackupExtras { origin: &origin, journal: &sending.layout.journal() };
         let written = snapshot::write(&mut chunks, &table, Some(beside)).and_then(|()| Ok(chunks.flush()?));
         if let Err(error) = written {
             tracing::warn!(error = describe(&error), "a backup was not sent to its end");
