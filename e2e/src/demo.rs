@@ -26,12 +26,16 @@ use snapshot::{Observer, Snapshot};
 const DEADLINE: Duration = Duration::from_mins(10);
 /// Pause between two pictures: short enough for a countdown that runs smoothly.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The query for members with requests, and the time after which a rollout is left to say why there are none.
+const REQUESTS: &str = "sum by (cluster) (increase(http_requests_total[15s])) > 0";
+const REQUESTS_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Applies the scenario's rollout, shows its progress until it ends or its deadline passes, and sums up. True when it
 /// ended as it should, on the hub and on every member's own API server.
 pub async fn play(playground: &Playground, scenario: &Scenario, screen: &Screen) -> Result<bool> {
     let file = playground.dir().join(format!("{NAME}.yaml"));
     disk::write(&file, &scenario.manifest)?;
+    await_requests(playground).await?;
     introduce(scenario, &file, screen);
     let output = playground.kubectl().apply(&scenario.manifest).await?;
     if !output.success {
@@ -46,6 +50,17 @@ pub async fn play(playground: &Playground, scenario: &Scenario, screen: &Screen)
     let took = started.elapsed();
     sum_up(playground, scenario, &last, took, screen).await?;
     Ok(last.is_finished_as(scenario))
+}
+
+/// Waits until Prometheus has seen requests in each member. A rollout that comes earlier holds until then, with a warning
+/// that is not the first thing to show.
+async fn await_requests(playground: &Playground) -> Result<()> {
+    let (prometheus, members) = (playground.prometheus()?, playground.member_names().len());
+    let started = Instant::now();
+    while prometheus.query(REQUESTS).await?.len() < members && started.elapsed() < REQUESTS_PATIENCE {
+        sleep(LOOK_EVERY).await;
+    }
+    Ok(())
 }
 
 async fn follow(observer: &Observer, screen: &Screen, started: Instant) -> Snapshot {
