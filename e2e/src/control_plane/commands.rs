@@ -97,6 +97,8 @@ pub(super) fn scheduler(assets: &Assets, kubeconfig: &Path) -> Launch {
         .arg("--kubeconfig")
         .arg(kubeconfig)
         .args(["--leader-elect=false", "--secure-port=0"])
+        // It may miss that a pod's claim was bound (kubernetes#93552), and would look again only after five minutes.
+        .arg("--pod-max-in-unschedulable-pods-duration=1s")
 }
 
 pub(super) fn kwok(assets: &Assets, dir: &Path, kubeconfig: &Path) -> Launch {
