@@ -84,10 +84,11 @@ async fn semantics_27_a_server_that_is_gone_is_unreachable_then_left_alone_and_a
     assert_eq!(ask(&sources, "1").await, Answer::Scalar(1.0));
 
     prometheus.part().stop().await;
-    for _ in 0..5 {
+    for attempt in 0..5 {
         let failure = failure(&sources, "1").await;
         let Failure::Unreachable(words) = &failure else { panic!("{failure:?}") };
-        assert!(words.to_lowercase().contains("refused"), "{words}");
+        // The first question may still take the old connection, and find it closed.
+        assert!(attempt == 0 || words.to_lowercase().contains("refused"), "{words}");
     }
     assert_eq!(failure(&sources, "1").await, Failure::CircuitOpen);
 
