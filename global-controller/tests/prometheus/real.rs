@@ -88,7 +88,8 @@ async fn semantics_27_a_server_that_is_gone_is_unreachable_then_left_alone_and_a
         let failure = failure(&sources, "1").await;
         let Failure::Unreachable(words) = &failure else { panic!("{failure:?}") };
         // The first question may still take the old connection, and find it closed.
-        assert!(attempt == 0 || words.to_lowercase().contains("refused"), "{words}");
+        let causes: &[&str] = if attempt == 0 { &["refused", "closed", "reset", "broken pipe"] } else { &["refused"] };
+        assert!(causes.iter().any(|cause| words.to_lowercase().contains(cause)), "{words}");
     }
     assert_eq!(failure(&sources, "1").await, Failure::CircuitOpen);
 
