@@ -1,5 +1,6 @@
 //! The loop that decides: on the leader only, one rollout at a time, each decision one fenced transaction.
 
+mod announcer;
 mod commit;
 mod epoch;
 mod recorder;
@@ -30,6 +31,7 @@ pub(crate) use commit::{KEPT_DECISIONS, MOVED_AT_ONCE};
 pub(crate) use epoch::{EpochKeeper, is_credible};
 pub(crate) use recorder::Recorder;
 
+use announcer::Announcer;
 use commit::{Before, Commit};
 
 /// The pause after a commit that failed. After a decision that panicked or broke an invariant, the rollout waits a
@@ -110,6 +112,7 @@ struct Driver<'a> {
     /// The time at which to look at a rollout again, by uid.
     due: BTreeMap<String, Instant>,
     recorder: Recorder,
+    announcer: Announcer,
     /// The latest decision about each rollout, by uid.
     decided: BTreeMap<String, LatestDecision>,
 }
@@ -124,7 +127,15 @@ struct LatestDecision {
 
 impl<'a> Driver<'a> {
     fn new(world: &'a World, fence: Fence, epoch: i64) -> Self {
-        Self { world, fence, epoch, due: BTreeMap::new(), recorder: Recorder::default(), decided: BTreeMap::new() }
+        Self {
+            world,
+            fence,
+            epoch,
+            due: BTreeMap::new(),
+            recorder: Recorder::default(),
+            announcer: Announcer::default(),
+            decided: BTreeMap::new(),
+        }
     }
 
     async fn go_on(&mut self, changes: &mut Subscription) -> StopReason {
@@ -197,9 +208,11 @@ impl<'a> Driver<'a> {
         }
         if !self.is_ours(uid) {
             self.recorder.forget(uid);
+            self.announcer.forget(uid);
             self.decided.remove(uid);
             return Turn::Done;
         }
+        self.announcer.catch_up(self.world, uid).await;
         let started = std::time::Instant::now();
         let Some((mut before, decision)) = self.decide(uid, members) else {
             self.world.metrics.observe("decide", "broken", started);
@@ -211,7 +224,7 @@ impl<'a> Driver<'a> {
         }
         let more = decision.more;
         let commit = Commit { world: self.world, fence: self.fence, epoch: self.epoch, uid };
-        match commit.run(&mut before, &decision).await {
+        match commit.run(&mut before, &decision, &mut self.announcer).await {
             Ok(commit::Outcome::Committed { revision }) => {
                 self.remember(before, &decision, revision);
                 // What was committed comes back as a change of the mirror and is looked at again then.

@@ -108,7 +108,7 @@ impl Incidents {
                 ..ObjectReference::default()
             };
             let event = RecordedEvent { kind: "Warning".to_owned(), reason: REASON.to_owned(), message };
-            self.events.announce(&reference, vec![event]);
+            self.events.announce(reference, event);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The queue of what people are to be told: filled by whoever commits a decision, emptied by who writes Events.
 
-use crds::RecordedEvent;
+use crds::{DecisionRecord, RecordedEvent};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
 use tokio::sync::mpsc;
@@ -15,8 +15,8 @@ pub(crate) struct Notice {
     pub event: RecordedEvent,
     /// The time at which the event was committed.
     pub at: Timestamp,
-    /// The event's place among the events of one decision.
-    pub number: usize,
+    /// The number of the decision, and the event's place among the events of that; zeros without a decision.
+    pub place: (u64, usize),
 }
 
 /// The sending side of the queue.
@@ -30,17 +30,32 @@ pub(crate) fn queue() -> (Queue, mpsc::Receiver<Notice>) {
 }
 
 impl Queue {
+    /// Queues an event that is part of no decision.
+    pub fn announce(&self, reference: ObjectReference, event: RecordedEvent) {
+        self.send(Notice { reference, event, at: Timestamp::now(), place: (0, 0) });
+    }
+
     /// Queues the events of one decision about a rollout; answers how many found no room.
-    pub fn announce(&self, reference: &ObjectReference, events: Vec<RecordedEvent>) -> u64 {
+    pub fn announce_decision(&self, reference: &ObjectReference, decision: DecisionRecord) -> u64 {
+        let at = Timestamp::from_millisecond(decision.at).unwrap_or_default();
         let mut dropped = 0;
-        let at = Timestamp::now();
-        for (number, event) in events.into_iter().enumerate() {
-            let notice = Notice { reference: reference.clone(), event, at, number };
-            if self.0.try_send(notice).is_err() {
-                dropped += 1;
-                tracing::warn!(rollout = reference.name, "too many events wait for the hub; one is dropped");
-            }
+        for (index, event) in decision.events.into_iter().enumerate() {
+            let notice = Notice { reference: reference.clone(), event, at, place: (decision.number, index) };
+            dropped += u64::from(!self.send(notice));
         }
         dropped
+    }
+
+    /// True if at least half of the queue is free.
+    pub fn is_half_empty(&self) -> bool {
+        self.0.capacity() >= QUEUE / 2
+    }
+
+    /// Answers whether the event found room.
+    fn send(&self, notice: Notice) -> bool {
+        let Err(error) = self.0.try_send(notice) else { return true };
+        let rollout = error.into_inner().reference.name;
+        tracing::warn!(rollout, "too many events wait for the hub; one is dropped");
+        false
     }
 }

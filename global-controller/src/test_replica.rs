@@ -10,6 +10,7 @@ use mutual_tls::{Peer, Role};
 use serde::Serialize;
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +36,8 @@ pub(crate) struct Replica {
     pub budgets: Arc<Budgets>,
     /// The token for tasks that a test starts; it fires when the replica is closed.
     pub stop: CancellationToken,
+    /// The Events that wait for the hub.
+    queued: std::sync::Mutex<mpsc::Receiver<notices::Notice>>,
     mirror: JoinSet<()>,
     folder: TempDir,
 }
@@ -55,8 +58,17 @@ impl Replica {
         let store = leading(folder.path()).await;
         let fence = store.leadership().borrow().fence.unwrap();
         let names = ("c".to_owned(), "hub".to_owned());
-        let world = Arc::new(World::new(names, store, Settings::default(), Secrets::none(), notices::queue().0));
-        Self { world, fence, budgets: Arc::default(), stop: CancellationToken::new(), mirror: JoinSet::new(), folder }
+        let (events, queued) = notices::queue();
+        let world = Arc::new(World::new(names, store, Settings::default(), Secrets::none(), events));
+        Self {
+            world,
+            fence,
+            budgets: Arc::default(),
+            stop: CancellationToken::new(),
+            queued: queued.into(),
+            mirror: JoinSet::new(),
+            folder,
+        }
     }
 
     /// A replica whose mirror follows its empty store, and that has not read the hub.
@@ -141,6 +153,12 @@ impl Replica {
     /// Puts a rollout on the hub.
     pub fn show(&self, rollout: Value) {
         self.pictures.change_hub(|hub| hub.fill(vec![serde_json::from_value(rollout).unwrap()], &[]));
+    }
+
+    /// Takes the Events that wait for the hub, each as its place and its reason.
+    pub fn take_events(&self) -> Vec<((u64, usize), String)> {
+        let mut queued = self.queued.lock().unwrap();
+        std::iter::from_fn(|| queued.try_recv().ok()).map(|notice| (notice.place, notice.event.reason)).collect()
     }
 
     /// Writes a file, and answers its path.

@@ -1,6 +1,6 @@
 //! The leader is killed at each stage of a turn, between its effects: the run ends as one that nobody disturbed.
 
-use crate::common::story::Story;
+use crate::common::story::{self, Story};
 use crate::common::{apply, checkouts, controllers, down, eventually, rollout, until, until_phase, up};
 use crds::{Counts, Phase};
 use e2e::harness::TestFolder;
@@ -33,7 +33,24 @@ async fn a_leader_killed_at_any_stage_changes_neither_decisions_nor_members() {
         let disturbed = run(&playground, number, Some(stage)).await;
         assert_eq!(disturbed, undisturbed, "killed at {stage}");
     }
+    until_the_hub_has_each_event_once(&playground).await;
     down(playground).await;
+}
+
+/// A leader that dies between a commit and its Events leaves them to the next.
+async fn until_the_hub_has_each_event_once(playground: &Playground) {
+    eventually("the hub to have the Events of all decisions", || async {
+        let records = story::decisions(playground, ROLLOUT).await?;
+        let recorded = records.iter().filter_map(|record| record["events"].as_array()).flatten();
+        let mut recorded: Vec<&str> = recorded.filter_map(|event| event["reason"].as_str()).collect();
+        let about = format!("--field-selector=involvedObject.name={ROLLOUT}");
+        let printed = playground.kubectl().ok(&["get", "events", &about, "-o", "jsonpath={.items[*].reason}"]).await?;
+        let mut published: Vec<&str> = printed.split_whitespace().collect();
+        recorded.sort_unstable();
+        published.sort_unstable();
+        Ok(if published == recorded { Ok(()) } else { Err(format!("{published:?} of {recorded:?}")) })
+    })
+    .await;
 }
 
 /// A run to the end, during which the leader perhaps dies.

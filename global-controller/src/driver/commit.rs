@@ -5,11 +5,11 @@ use crds::{
     RolloutAssignmentSpec,
 };
 use federated_store::{Fence, MAX_TXN_BYTES, Op, TxnOutcome, When, WriteError};
-use kube::Resource as _;
 use rollout_core::replay::{RecordedInputs, RecordingGap, digest};
 use rollout_core::{Command, Decision, History, Millis, RolloutState};
 use tracing::Instrument as _;
 
+use super::announcer::Announcer;
 use super::recorder::{BASE_EVERY, MAX_RECORDED_BYTES};
 use crate::pictures::Pictures;
 use crate::records::{HeaderRecord, HubRecord, PlanRecord, Replayable, put, read, record_of, unchanged};
@@ -81,16 +81,26 @@ pub(super) struct Commit<'a> {
 
 impl Commit<'_> {
     /// Commits the decision and returns once the mirror shows it, so that the next one builds on it.
-    pub(super) async fn run(&self, before: &mut Before, decision: &Decision) -> Result<Outcome, Error> {
+    pub(super) async fn run(
+        &self,
+        before: &mut Before,
+        decision: &Decision,
+        announcer: &mut Announcer,
+    ) -> Result<Outcome, Error> {
         // A decision that changes anything is counted.
         if decision.state.header.decisions == before.state.header.decisions {
             return self.clean_up(&decision.state).await;
         }
         let span = telemetry::span("decide", self.uid, decision.state.header.runs_started);
-        self.commit(before, decision).instrument(span).await
+        self.commit(before, decision, announcer).instrument(span).await
     }
 
-    async fn commit(&self, before: &mut Before, decision: &Decision) -> Result<Outcome, Error> {
+    async fn commit(
+        &self,
+        before: &mut Before,
+        decision: &Decision,
+        announcer: &mut Announcer,
+    ) -> Result<Outcome, Error> {
         let record = record_of(decision, before.now, (&self.world.id, self.fence.0));
         let mut operations = self.operations(before, decision)?;
         operations.extend(self.history(before, &decision.state.history)?);
@@ -111,13 +121,9 @@ impl Commit<'_> {
             for event in &record.events {
                 tracing::info!(rollout = record.rollout, reason = event.reason, detail = event.message, "decided");
             }
-            // One that is gone from the hub has nobody who would read of it.
-            let object = self.world.pictures.hub().rollout_by_uid(self.uid).cloned();
-            if let Some(object) = object {
-                let dropped = self.world.events.announce(&object.object_ref(&()), record.events);
-                self.world.metrics.events_dropped.inc_by(dropped);
-            }
-            if let Err(error) = self.retire(record.number).await {
+            let number = record.number;
+            announcer.committed(self.world, self.uid, record);
+            if let Err(error) = self.retire(number).await {
                 // The decision stands; the next one moves what this one left.
                 tracing::debug!(
                     uid = self.uid,

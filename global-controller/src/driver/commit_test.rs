@@ -28,7 +28,7 @@ fn commit(replica: &Replica) -> Commit<'_> {
 }
 
 async fn run(replica: &Replica, (mut before, decision): (Before, Decision)) -> Result<Outcome, Error> {
-    commit(replica).run(&mut before, &decision).await
+    commit(replica).run(&mut before, &decision, &mut Announcer::default()).await
 }
 
 fn record(number: u64) -> DecisionRecord {
@@ -39,7 +39,7 @@ fn record(number: u64) -> DecisionRecord {
 async fn the_mirror_shows_exactly_what_was_decided_when_the_commit_returns() {
     let replica = deciding(&json!({})).await;
     let (mut before, decision) = decided(&replica);
-    commit(&replica).run(&mut before, &decision).await.unwrap();
+    commit(&replica).run(&mut before, &decision, &mut Announcer::default()).await.unwrap();
     assert!(!decision.state.members.is_empty());
     assert_eq!(replica.pictures.mirror().rollout("u").unwrap().state, decision.state);
     replica.close().await;
@@ -118,7 +118,7 @@ async fn a_decision_whose_inputs_fit_no_transaction_is_committed_without_them() 
     if let Some(RecordedInputs::Base { state, .. }) = &mut before.recorded {
         state.header.name = "x".repeat(MAX_TXN_BYTES);
     }
-    commit(&replica).run(&mut before, &decision).await.unwrap();
+    commit(&replica).run(&mut before, &decision, &mut Announcer::default()).await.unwrap();
     let stored = replica.store.get(&keys::decision("u", 1)).await.unwrap().unwrap();
     let gap = Some(RecordedInputs::NotReplayable { why: RecordingGap::TooLarge });
     assert_eq!(serde_json::from_slice::<Replayable>(&stored.value).unwrap().replay, gap);

@@ -67,6 +67,21 @@ async fn a_new_leader_does_not_repeat_what_the_one_before_has_decided() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn events_of_decisions_that_a_leader_has_not_seen_being_committed_are_queued_once() {
+    let replica = deciding(&json!({})).await;
+    let mut unaware = driver(&replica);
+    settle(&replica).await;
+    let events = replica.take_events();
+    assert!(events.iter().any(|(_, reason)| reason == "StepStarted"), "{events:?}");
+    turn(&mut unaware).await;
+    assert_eq!(replica.take_events(), events);
+    turn(&mut unaware).await;
+    assert_eq!(replica.take_events(), []);
+    drop(unaware);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_writes_nothing_and_stops_deciding() {
     let replica = deciding(&json!({})).await;
     let before = replica.revision().await;

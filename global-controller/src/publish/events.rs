@@ -50,10 +50,12 @@ pub(crate) async fn run(replica: String, client: Client, mut notices: mpsc::Rece
     }
 }
 
-fn object(instance: &str, Notice { reference, event, at, number }: Notice) -> Event {
+fn object(instance: &str, Notice { reference, event, at, place }: Notice) -> Event {
     let RecordedEvent { kind, reason, message } = event;
     let end = message.floor_char_boundary(MAX_NOTE_BYTES);
-    let name = format!("{}.{:x}.{number:x}", reference.name.as_deref().unwrap_or_default(), at.as_microsecond());
+    // Whichever replica writes it, an Event has the same name, and names sort as the Events happened.
+    let (about, (decision, index)) = (reference.name.as_deref().unwrap_or_default(), place);
+    let name = format!("{about}.{:x}.{decision:06x}.{index:02x}", at.as_microsecond());
     Event {
         metadata: ObjectMeta { name: Some(name), namespace: Some(NAMESPACE.to_owned()), ..ObjectMeta::default() },
         action: Some(reason.clone()),
@@ -75,7 +77,7 @@ async fn publish(events: &Api<Event>, event: &Event) {
         let create = events.create(&parameters, event);
         let (error, answered) = match tokio::time::timeout(DEADLINE, create).await {
             Ok(Ok(_)) => return,
-            // An earlier attempt got through after all.
+            // An earlier attempt got through after all, or that of an earlier leader.
             Ok(Err(kube::Error::Api(status))) if status.code == 409 => return,
             Ok(Err(error)) => (error.to_string(), is_refusal(&error)),
             Err(_) => ("the hub did not answer in time".to_owned(), false),

@@ -19,7 +19,7 @@ fn queued(messages: &[&str]) -> mpsc::Receiver<Notice> {
         message: (*message).to_owned(),
     });
     let rollout = ObjectReference { name: Some("checkout".to_owned()), ..ObjectReference::default() };
-    queue.announce(&rollout, events.collect());
+    queue.announce_decision(&rollout, crds::DecisionRecord { events: events.collect(), ..Default::default() });
     notices
 }
 
