@@ -154,7 +154,7 @@ impl Keeper {
     }
 
     async fn look(&self) -> Result<(), Error> {
-        let HubIssuer { secrets, hub, held } = match &self.source {
+        let issuer @ HubIssuer { secrets, held, .. } = match &self.source {
             Source::Folder(dir) => {
                 self.identity.replace(load(dir, Role::Member, &self.member)?);
                 return Ok(());
@@ -172,24 +172,42 @@ impl Keeper {
             Step::Keep => Ok(()),
             Step::Expired if token.is_none() => Err(self.not_enrolled("this cluster is not enrolled yet")),
             Step::Expired => Err(self.not_enrolled("the certificate has expired")),
-            Step::Renew => {
-                let (kept, request) = kept.with_next_key(secrets, &self.member).await?;
-                let issued: IssuedCertificate = hub.ask("/v1/renew", &Renew { request }).await?;
-                let kept = kept.with_certificate(secrets, &issued, None).await?;
-                tracing::info!("the certificate is renewed");
-                self.take(&kept)
-            }
+            Step::Renew => self.renew(issuer, kept).await,
             Step::Enrol(token) => {
-                let (kept, request) = kept.with_next_key(secrets, &self.member).await?;
-                let stranger =
-                    Hub::new(mutual_tls::stranger(&token.authorities, self.proxy.as_deref())?, hub.urls().to_vec());
-                let issued: IssuedCertificate =
-                    stranger.ask("/v1/enrol", &Enrol { token: token.text.clone(), request }).await?;
-                let kept = kept.with_certificate(secrets, &issued, Some(token)).await?;
-                tracing::info!(member = self.member, "the hub has enrolled this cluster");
-                self.take(&kept)
+                let Err(refusal) = self.enrol(issuer, kept, token).await else { return Ok(()) };
+                // A token that came too late, or an old one that Git has put back, must not let the certificate run out.
+                let kept = CertificateSecret::read(secrets).await?;
+                if kept.step(None, SystemTime::now()) == Step::Renew
+                    && let Err(error) = self.renew(issuer, kept).await
+                {
+                    tracing::debug!(error = with_causes(&error), "the certificate is not renewed either");
+                }
+                Err(refusal)
             }
         }
+    }
+
+    async fn renew(&self, HubIssuer { secrets, hub, .. }: &HubIssuer, kept: CertificateSecret) -> Result<(), Error> {
+        let (kept, request) = kept.with_next_key(secrets, &self.member).await?;
+        let issued: IssuedCertificate = hub.ask("/v1/renew", &Renew { request }).await?;
+        let kept = kept.with_certificate(secrets, &issued, None).await?;
+        tracing::info!("the certificate is renewed");
+        self.take(&kept)
+    }
+
+    async fn enrol(
+        &self,
+        HubIssuer { secrets, hub, .. }: &HubIssuer,
+        kept: CertificateSecret,
+        token: &Token,
+    ) -> Result<(), Error> {
+        let (kept, request) = kept.with_next_key(secrets, &self.member).await?;
+        let stranger = Hub::new(mutual_tls::stranger(&token.authorities, self.proxy.as_deref())?, hub.urls().to_vec());
+        let issued: IssuedCertificate =
+            stranger.ask("/v1/enrol", &Enrol { token: token.text.clone(), request }).await?;
+        let kept = kept.with_certificate(secrets, &issued, Some(token)).await?;
+        tracing::info!(member = self.member, "the hub has enrolled this cluster");
+        self.take(&kept)
     }
 
     /// Uses what the Secret has, if it is anything new.

@@ -67,6 +67,8 @@ pub enum RunOutcome {
     Superseded,
     /// A person took the run back.
     Aborted,
+    /// The rollout was deleted before the run's end.
+    Abandoned,
 }
 
 impl RunOutcome {
@@ -78,6 +80,7 @@ impl RunOutcome {
             Self::Failed => "Failed",
             Self::Superseded => "Superseded",
             Self::Aborted => "Aborted",
+            Self::Abandoned => "Abandoned",
         }
     }
 }

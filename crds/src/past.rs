@@ -31,6 +31,9 @@ pub struct DecisionRecord {
     /// The stage within the step after the decision, as "Pausing"; empty before the first run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub stage: String,
+    /// The reason for which the run stands still after the decision, as "GateNoData" or "Paused"; empty while it goes on.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub held_for: String,
     /// The assignments to members, each as "member-1: Apply", in order.
     pub commands: Vec<String>,
     /// The events that people were told of.
@@ -109,7 +112,7 @@ pub struct RunStory {
     pub trace_id: String,
     /// The decisions, in their order; the latest of very many.
     pub decisions: Vec<DecisionRecord>,
-    /// The measurements of its gates, in their order; a sample if there are very many.
+    /// The measurements of its gates, in their order; of very many a sample, and those that failed.
     pub rounds: Vec<Round>,
     /// The part of the past that is missing in the answer.
     #[serde(flatten)]
@@ -126,6 +129,13 @@ pub struct Round {
     pub step: i64,
     /// The measurements, by name of the metric.
     pub metrics: BTreeMap<String, MetricRound>,
+}
+
+impl Round {
+    /// True if a measurement of the round has failed.
+    pub fn has_failure(&self) -> bool {
+        self.metrics.values().any(|metric| metric.failed > 0)
+    }
 }
 
 /// The measurements of one metric in a round, on one member or many.
@@ -153,7 +163,7 @@ pub struct MetricRound {
     /// The value of the members that were not updated yet, where both are compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control: Option<f64>,
-    /// The values by member: if there are many, those that failed and then those with the lowest values.
+    /// The values by member: if there are many, those that failed and then those next to the limit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<String, f64>,
 }

@@ -563,6 +563,7 @@ spec:
   template:
     metadata:
       annotations:
+        checksum/config: 12091262f8beb233ab1c970cb9df6ead2d4671299af5fe84b73df296f1b1f349
         kubectl.kubernetes.io/default-container: global-controller
       labels:
         app.kubernetes.io/name: global-controller

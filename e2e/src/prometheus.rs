@@ -37,7 +37,7 @@ pub struct Series {
 /// The Prometheus that is to be started.
 #[derive(Clone, Debug)]
 pub struct Setup<'a> {
-    /// Folder for the Prometheus alone; it is created.
+    /// Folder for the Prometheus alone; it is created. Files `*.rules.yaml` that are in it at the start are its rules.
     pub dir: &'a Path,
     /// Folder of its log.
     pub logs: &'a Path,
@@ -113,7 +113,7 @@ fn configuration(targets: &[(&str, String)]) -> Result<String> {
         .iter()
         .map(|(job, target)| json!({"job_name": job, "static_configs": [{"targets": [target]}]}))
         .collect();
-    let all = json!({"global": {"scrape_interval": SCRAPE_EVERY}, "scrape_configs": jobs});
+    let all = json!({"global": {"scrape_interval": SCRAPE_EVERY, "evaluation_interval": SCRAPE_EVERY}, "rule_files": ["*.rules.yaml"], "scrape_configs": jobs});
     crds::yaml::to_string(&all).context("failed to write Prometheus's configuration")
 }
 

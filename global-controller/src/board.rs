@@ -1,6 +1,7 @@
 //! The board: the rollouts and members that people are shown, computed on every replica from the committed state, and
 //! its changes.
 
+mod narrowed;
 mod update;
 mod views;
 
@@ -16,6 +17,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use narrowed::narrowed_updates;
 pub(crate) use update::{GZIP_HEADER, Update};
 pub(crate) use views::{ClusterView, RolloutView};
 

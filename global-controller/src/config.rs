@@ -95,6 +95,10 @@ pub struct Listen {
     pub agents: SocketAddr,
     /// Dashboard and API for people, by plain HTTP.
     pub people: SocketAddr,
+    /// A second address of dashboard and API, for an ingress. `people` can then stay on loopback, where a port-forward
+    /// arrives.
+    #[serde(default)]
+    pub exposed: Option<SocketAddr>,
     /// `/healthz`, `/readyz` and `/metrics`, by plain HTTP.
     pub operations: SocketAddr,
 }
@@ -166,7 +170,7 @@ impl Config {
         Self::parse(&std::fs::read_to_string(path).map_err(unreadable)?, id, store)
     }
 
-    /// True if the controller asks people for a token before it shows them anything.
+    /// True if the controller asks people at `listen.people` for a token before it shows them anything.
     pub fn login_required(&self) -> bool {
         match self.login {
             LoginAt::Always => true,
@@ -183,8 +187,8 @@ impl Config {
     /// This configuration, listening on `address` wherever the file says 0.0.0.0.
     #[must_use]
     pub fn listening_on(mut self, address: Option<IpAddr>) -> Self {
-        let Listen { agents, people, operations } = &mut self.listen;
-        for listener in [agents, people, operations] {
+        let Listen { agents, people, exposed, operations } = &mut self.listen;
+        for listener in [agents, people, operations].into_iter().chain(exposed) {
             if let Some(address) = address.filter(|_| listener.ip().is_unspecified()) {
                 listener.set_ip(address);
             }

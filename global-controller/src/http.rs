@@ -17,6 +17,7 @@ pub(crate) mod refusal;
 pub(crate) mod reports;
 mod runs;
 mod samples;
+mod sight;
 pub(crate) mod speakers;
 pub(crate) mod uploads;
 pub(crate) mod went_back;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `runs` | `RunRecord`s: the runs that one decision ended |
 //! | `decisions/<uid>/<run>` | `DecisionRecord`s, moved here when the newest few hundred push them out |
-//! | `curves/<uid>/<run>` | `Round`s: each for some weeks, and one a minute as long as there is a journal |
+//! | `curves/<uid>/<run>` | `Round`s: each for some weeks, and one a minute and those with a failure as long as there is a journal |
 
 mod told;
 
@@ -12,7 +12,7 @@ use crds::{DecisionRecord, Payload, Round, RunOutcome, RunRecord};
 use federated_store::{Book, Lifetime, Op};
 use rollout_core::{Millis, PastRun, RolloutState, Sample, SampleKey, Samples};
 
-pub(crate) use told::{list, recent_decisions, story, told_run};
+pub(crate) use told::{is_incomplete, list, older_decisions, recent_decisions, story, told_run};
 
 use crate::records;
 
@@ -69,16 +69,18 @@ fn end_trace(state: &RolloutState, run: &PastRun) {
 
 /// The operation that keeps the run of a rollout that was deleted before its end; none if there was no such run.
 pub(crate) fn abandoned(state: &RolloutState) -> Result<Option<Op>, serde_json::Error> {
-    let open = state.history.runs.iter().filter(|run| run.outcome.is_none());
-    for run in open.clone() {
-        end_trace(state, run);
+    let mut runs = Vec::new();
+    for open in state.history.runs.iter().filter(|run| run.outcome.is_none()) {
+        let run = PastRun {
+            outcome: Some(RunOutcome::Abandoned),
+            finished_at: Some(state.header.decided_at),
+            reason: "the rollout was deleted before its end".to_owned(),
+            ..open.clone()
+        };
+        end_trace(state, &run);
+        runs.push(told::run_record(state, &run));
     }
-    let runs = open.map(|run| {
-        let mut record = told::run_record(state, run);
-        "the rollout was deleted before its end".clone_into(&mut record.run.reason);
-        record
-    });
-    keep_runs(state, &runs.collect::<Vec<_>>())
+    keep_runs(state, &runs)
 }
 
 fn keep_runs(state: &RolloutState, runs: &[RunRecord]) -> Result<Option<Op>, serde_json::Error> {
@@ -98,7 +100,8 @@ pub(crate) fn decided(uid: &str, record: &DecisionRecord) -> Result<Op, serde_js
     records::put(book.key(unsigned(record.at), &format!("{:012}", record.number)), record)
 }
 
-/// The operations that keep what was measured at one time: in detail for some weeks, and once a minute for good.
+/// The operations that keep what was measured at one time: in detail for some weeks, and for good once a minute
+/// and when it has failed.
 pub(crate) fn measured(
     uid: &str,
     round: &Round,
@@ -112,7 +115,7 @@ pub(crate) fn measured(
     let name = curves_of(uid, sample.gate.run);
     let put = |lifetime| records::put(Book { lifetime, name: &name }.key(unsigned(round.at), "round"), round);
     let mut operations = vec![put(Lifetime::Brief)?];
-    if is_first_of_minute {
+    if is_first_of_minute || round.has_failure() {
         operations.push(put(Lifetime::Lasting)?);
     }
     Ok(operations)

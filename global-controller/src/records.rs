@@ -192,6 +192,7 @@ pub(crate) struct Replayable {
 /// The record of a decision that a replica took.
 pub(crate) fn record_of(decision: &Decision, at: Millis, (by, term): (&str, u64)) -> DecisionRecord {
     let (header, run) = (&decision.state.header, decision.state.run());
+    let paused = run.filter(|run| run.strategy.paused).map(|_| "Paused".to_owned());
     DecisionRecord {
         number: header.decisions,
         at,
@@ -201,6 +202,7 @@ pub(crate) fn record_of(decision: &Decision, at: Millis, (by, term): (&str, u64)
         run: header.runs_started,
         step: run.and_then(|run| i64::try_from(run.step + 1).ok()).unwrap_or_default(),
         stage: run.map(|run| run.stage.as_str().to_owned()).unwrap_or_default(),
+        held_for: paused.or_else(|| header.held_for.clone()).unwrap_or_default(),
         commands: commands_of(decision),
         events: events_of(decision),
     }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::board::Board;
 use crate::budgets::Budgets;
 use crate::certificates::{self, Own};
-use crate::config::Config;
+use crate::config::{Config, LoginAt};
 use crate::driver::EpochKeeper;
 use crate::http::login::Login;
 use crate::http::readers::Readers;
@@ -108,11 +108,13 @@ pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: Cancellat
     let serving = CancellationToken::new();
     let login = Login::new(hub_config(&config).await?, config.login_required());
     let people = http::people::router(&world, Arc::clone(&board), secrets.clone(), login, config.is_for_this_host());
+    let login = Login::new(hub_config(&config).await?, config.login != LoginAt::Proxy);
+    let exposed = http::people::router(&world, Arc::clone(&board), secrets.clone(), login, false);
     let readers = if config.operations_login { Some(Readers::new(hub_config(&config).await?)) } else { None };
     let operations = http::operations::router(Arc::clone(&world), secrets.clone(), readers);
     let (known, strangers) = routes(&world, &own, replicas.clone(), raft, &client);
     let agents = Routes { known, strangers, of_replicas: Some(reserved.handle.clone()) };
-    let routers = Routers { agents, people, operations, reserved: reserved.handle.clone() };
+    let routers = Routers { agents, people, exposed, operations, reserved: reserved.handle.clone() };
     listeners.serve(&mut servers, &own.identity, routers, &metrics.refusals, &serving);
     let epoch = EpochKeeper { client: client.clone(), namespace: config.hub.namespace.clone() };
     let identity = Arc::clone(&own.identity);
@@ -246,6 +248,7 @@ impl Drop for ReservedThreads {
 struct Listeners {
     agents: TcpListener,
     people: TcpListener,
+    exposed: Option<TcpListener>,
     operations: TcpListener,
 }
 
@@ -257,6 +260,10 @@ impl Listeners {
         Ok(Self {
             agents: bind("the agents'", config.listen.agents).await?,
             people: bind("the people's", config.listen.people).await?,
+            exposed: match config.listen.exposed {
+                Some(address) => Some(bind("the people's", address).await?),
+                None => None,
+            },
             operations: bind("the operations'", config.listen.operations).await?,
         })
     }
@@ -269,12 +276,14 @@ impl Listeners {
         refusals: &ByListener,
         stop: &CancellationToken,
     ) {
-        let Routers { agents: routes, people, operations, reserved } = routers;
+        let Routers { agents: routes, people, exposed, operations, reserved } = routers;
         let ByListener { agents, people: of_people, operations: of_operations } = refusals.clone();
         let (identity, token) = (Arc::clone(identity), stop.clone());
         servers.spawn(async move { Ok(mutual_tls::serve_all(self.agents, &identity, routes, agents, token).await?) });
-        let token = stop.clone();
-        servers.spawn(async move { Ok(mutual_tls::serve_plain(self.people, people, of_people, token).await?) });
+        for (listener, routes) in [(self.people, people)].into_iter().chain(self.exposed.zip(Some(exposed))) {
+            let (refusals, token) = (Arc::clone(&of_people), stop.clone());
+            servers.spawn(async move { Ok(mutual_tls::serve_plain(listener, routes, refusals, token).await?) });
+        }
         let token = stop.clone();
         let serving = async move {
             // The runtime that makes a listener is the one that watches it.
@@ -289,6 +298,7 @@ impl Listeners {
 struct Routers {
     agents: Routes,
     people: Router,
+    exposed: Router,
     operations: Router,
     /// The threads that answer for operations.
     reserved: Handle,

@@ -132,11 +132,12 @@ inventory:
 
 # Dashboard and API for people.
 people:
+  # On the pod's loopback, for `kubectl port-forward` and so for the kubectl plugin.
   port: 8080
-  # false: listens on the pod's loopback only, reached by `kubectl port-forward`.
-  # true: listens on all addresses, with a Service. Put an ingress with TLS in front: people show a token.
+  # true: the page is also at exposedPort of the pod's address, with a Service. Put an ingress with TLS in front: people show a token.
   exposed: false
-  # Where people log in. Exposed: at the controller, when it is exposed. Always. Proxy: at a proxy in front, which may pass
+  exposedPort: 8082
+  # Where people log in. Exposed: at exposedPort. Always: after a port-forward too. Proxy: at a proxy in front, which may pass
   # on the person's token for the hub in the header Authorization; without it there are no buttons.
   login: Exposed
   service:

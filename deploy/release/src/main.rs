@@ -20,6 +20,8 @@ const CONTROLLER: &str = "global-controller";
 const AGENT: &str = "cluster-agent";
 const PLUGIN: &str = "kubectl-clusterrollout";
 const CHARTS: [&str; 2] = ["rollout-hub", "rollout-member"];
+/// The resource definitions of the hub.
+const DEFINITIONS: [&str; 3] = ["clusterscoperollouts", "memberclusters", "rolloutactions"];
 
 /// Makes images and the files of a release, without a container engine.
 #[derive(Parser)]
@@ -88,6 +90,13 @@ fn all(repository: &Path, to: &Path) -> Result<()> {
         let content = read(&repository.join("deploy").join(file).with_extension("yaml"))?;
         write(&format!("{}.yaml", file.replace('/', "-")), &content)?;
     }
+    let mut definitions = Vec::new();
+    for name in DEFINITIONS {
+        definitions.extend(b"---\n");
+        definitions.extend(read(&repository.join("deploy/crds").join(name).with_extension("yaml"))?);
+    }
+    write("hub-crds.yaml", &definitions)?;
+    write("member-crds.yaml", &read(&repository.join("deploy/crds/rolloutassignments.yaml"))?)?;
     write("sbom.cdx.json", &serde_json::to_vec_pretty(&bill(repository, VERSION, &[CONTROLLER, AGENT, PLUGIN])?)?)?;
     write("SHA256SUMS", sums(to)?.as_bytes())?;
     println!(

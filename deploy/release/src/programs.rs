@@ -14,13 +14,13 @@ const FAULTS: &[u8] = b"CLUSTERROLLOUT_FAULT_FILE";
 pub fn build(repository: &Path, names: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let system = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    let flags = r#"["-C", "target-feature=+crt-static", "-C", "strip=symbols"]"#;
     let mut command = Command::new(cargo);
     // With the system named, flags are for the programs alone: what runs while they are built can't be static.
     command.args(["build", "--release", "--locked", "--workspace", "--target", &system]);
     // Without what is for tests alone.
     command.args(["--no-default-features", "--features", "global-controller/etcd"]);
-    command.args(["--config", &format!("target.{system}.rustflags={flags}")]);
+    // This variable wins over all other flags that the caller has set.
+    command.env("CARGO_ENCODED_RUSTFLAGS", flags(repository)?.join("\x1f"));
     // Line tables would be stripped anyway.
     command.args(["--config", "profile.release.debug=false"]);
     command.args(names.iter().flat_map(|name| ["--bin", name]));
@@ -46,4 +46,20 @@ pub fn build(repository: &Path, names: &[&str]) -> Result<BTreeMap<String, PathB
         }
     }
     Ok(programs)
+}
+
+/// The compiler's flags. Messages of panics name sources, and must do so in the same words on every machine.
+fn flags(repository: &Path) -> Result<Vec<String>> {
+    let variable = |name| std::env::var_os(name).map(PathBuf::from);
+    let cargo_home = variable("CARGO_HOME").or_else(|| Some(variable("HOME")?.join(".cargo")));
+    let repository = repository.canonicalize().context("failed to find the repository")?;
+    let target = repository.join(variable("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    let mut flags = vec!["-Ctarget-feature=+crt-static".to_owned(), "-Cstrip=symbols".to_owned()];
+    // Each registry has a folder that is named after its host.
+    let registries = std::fs::read_dir(cargo_home.unwrap_or_default().join("registry/src")).into_iter().flatten();
+    let registries = registries.filter_map(|entry| Some((entry.ok()?.path(), "crates")));
+    for (path, name) in registries.chain([(target, "target")]) {
+        flags.push(format!("--remap-path-prefix={}={name}", path.display()));
+    }
+    Ok(flags)
 }

@@ -12,7 +12,7 @@ use e2e::playground::charts;
 use mutual_tls::{Identity, Role, client, new_key, request};
 
 use crate::common::installed::{Installed, MEMBERS, Newcomer, SYSTEM, answer, credentials};
-use crate::common::{V1, V2, V3, assert_says, assets};
+use crate::common::{V1, V2, V3, assert_fails, assert_says, assets, until_printed};
 
 /// Members that only renew their certificates, played by the test.
 const PLAYED: usize = 30;
@@ -42,10 +42,16 @@ async fn a_thousand_renewals_two_new_authorities_and_an_upgrade_disturb_no_rollo
     let urls = urls(&fleet).await;
     fleet.enroll(&fleet.members[0], &["--hub-url", &urls]).await;
     // Helm, or whoever else, has brought the agent already. It waits for its Secret.
-    let (member, agent) = (&fleet.members[1], charts::template(&assets, "rollout-member", &[]).await.unwrap());
+    let (member, agent) = (
+        &fleet.members[1],
+        charts::template(&assets, "rollout-member", &["--set", "workloads.namespaces={shop}"]).await.unwrap(),
+    );
     member.kubectl().ok(&["create", "namespace", SYSTEM]).await.unwrap();
     member.kubectl().apply_server_side(&agent).await.unwrap();
     fleet.enroll(member, &["--hub-url", &urls, "--no-agent"]).await;
+    // As when Git puts an old Secret back: the agent is refused with that token, and must go on renewing.
+    let stale = r#"--patch={"stringData": {"token": "stale"}}"#;
+    member.kubectl().ok(&["-n", SYSTEM, "patch", "secret", crds::ENROLMENT_SECRET, stale]).await.unwrap();
     let heard = heard_since(&fleet).await;
     let first = authorities(&fleet).await;
 
@@ -65,13 +71,44 @@ async fn a_thousand_renewals_two_new_authorities_and_an_upgrade_disturb_no_rollo
         }
     }
     played.abort_all();
+    say(&format!("certificates: {} renewals in {} s", renewals.load(Ordering::Relaxed), started.elapsed().as_secs()));
     upgrade(&fleet).await;
     assert!(authorities(&fleet).await.is_disjoint(&first), "the authorities of the beginning are gone");
     assert_eq!(heard_since(&fleet).await, heard, "no member was silent for a moment");
     let history = fleet.plugin.ok(&["history", "steady", "-o", "json"]).await.unwrap();
     let history: crds::RolloutHistory = serde_json::from_str(&history).unwrap();
     assert!(history.runs.iter().all(|run| run.outcome == Some(crds::RunOutcome::Succeeded)), "{history:?}");
-    a_host_has_its_certificate_from_the_hub(&fleet).await;
+    tokio::join!(
+        a_host_has_its_certificate_from_the_hub(&fleet),
+        an_agent_that_was_off_for_too_long_is_enrolled_again(&fleet, &urls)
+    );
+}
+
+/// Prints a measurement, and not by a macro, whose output the test runner keeps to itself.
+fn say(line: &str) {
+    writeln!(std::io::stderr(), "{line}").unwrap();
+}
+
+/// The agent is the chart's, with a value of its own, and `enroll` leaves it so.
+async fn an_agent_that_was_off_for_too_long_is_enrolled_again(fleet: &Installed, urls: &str) {
+    let member = fleet.members[1].kubectl();
+    let patch = async |selector: &str| {
+        let patch =
+            format!(r#"--patch={{"spec": {{"template": {{"spec": {{"nodeSelector": {{"off": {selector}}}}}}}}}}}"#);
+        member.ok(&["-n", SYSTEM, "patch", "daemonset", "cluster-agent", &patch]).await.unwrap();
+    };
+    let own = ["-n", SYSTEM, "get", "daemonset/cluster-agent", "-o=jsonpath={.spec.template.spec.containers[0].args}"];
+    let known = ["get", "roas", "steady", "-o=jsonpath={.metadata.uid}"];
+    let before = (member.ok(&own).await.unwrap(), member.ok(&known).await.unwrap());
+    patch(r#""yes""#).await;
+    until_printed(&member, &["-n", SYSTEM, "get", "pods", "-o=name"], "").await;
+    // The life of its certificate.
+    tokio::time::sleep(Duration::from_secs(21)).await;
+    patch("null").await;
+    let said = fleet.enroll(&fleet.members[1], &["--hub-url", urls]).await;
+    assert_says(&said, &["the agent is managed by Helm and stays as it is"]);
+    fleet.roll_out("steady", V3).await;
+    assert_eq!((member.ok(&own).await.unwrap(), member.ok(&known).await.unwrap()), before);
 }
 
 /// A cluster in which nothing of ours runs joins by the one command, too: here that is the hub's own.
@@ -80,6 +117,8 @@ async fn a_host_has_its_certificate_from_the_hub(fleet: &Installed) {
     let command = ["enroll", "hub-itself", "--hosted", "--member-kubeconfig", kubeconfig];
     let said = fleet.plugin.ok(&command).await.unwrap();
     assert!(said.contains("the hub hears its host"), "{said}");
+    let with_agent = fleet.plugin.run(&["enroll", "hub-itself", "--member-kubeconfig", kubeconfig]).await.unwrap();
+    assert_fails(&with_agent, &["hosts look after hub-itself: add --hosted"]);
     let token = ["-n", "rollout-members", "create", "token", "default", "--audience", crds::ENROLMENT_AUDIENCE];
     let newcomer = fleet.newcomer("played-host", &["--hub-url", &urls(fleet).await]).await;
     let body = Enrol {
@@ -94,7 +133,8 @@ async fn a_host_has_its_certificate_from_the_hub(fleet: &Installed) {
 /// Replaces one controller after the other while rollouts go on. Each changes each member once.
 async fn upgrade(fleet: &Installed) {
     let (before, mut changes) = (fleet.generations().await, 0);
-    let watch = tokio::spawn(longest_time_without_a_leader(fleet.addresses().await));
+    let (longest, leaderless) = tokio::sync::watch::channel(Duration::ZERO);
+    let watch = tokio::spawn(longest_time_without_a_leader(fleet.addresses().await, longest));
     let image =
         format!("statefulset/global-controller global-controller=registry.example.com/global-controller:{NEXT_TAG}");
     let command = ["-n", SYSTEM, "set", "image"].into_iter().chain(image.split(' ')).collect::<Vec<_>>();
@@ -109,14 +149,15 @@ async fn upgrade(fleet: &Installed) {
         }
     }
     watch.abort();
+    say(&format!("upgrade: the longest time in which no leader answered was {} ms", leaderless.borrow().as_millis()));
     let after = fleet.generations().await;
     assert_eq!(after, before.iter().map(|generation| generation + changes).collect::<Vec<_>>(), "{changes} changes");
 }
 
-/// Says how long no controller led, each time that this was longer than before.
-async fn longest_time_without_a_leader(addresses: Vec<String>) {
+/// Notes the longest time in which no controller said that it leads.
+async fn longest_time_without_a_leader(addresses: Vec<String>, longest: tokio::sync::watch::Sender<Duration>) {
     let http = reqwest::Client::builder().no_proxy().timeout(Duration::from_millis(200)).build().unwrap();
-    let (mut led, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut led = Instant::now();
     loop {
         let metrics = addresses.iter().map(|address| http.get(format!("http://{address}:8081/metrics")).send());
         for answer in futures::future::join_all(metrics).await.into_iter().flatten() {
@@ -124,11 +165,7 @@ async fn longest_time_without_a_leader(addresses: Vec<String>) {
                 led = Instant::now();
             }
         }
-        if led.elapsed() > longest.max(Duration::from_millis(100)) {
-            longest = led.elapsed();
-            // Not by a macro, whose output the test runner keeps to itself.
-            let _ = writeln!(std::io::stderr(), "upgrade: no controller has led for {} ms", longest.as_millis());
-        }
+        longest.send_modify(|longest| *longest = led.elapsed().max(*longest));
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

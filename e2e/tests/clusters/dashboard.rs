@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use crate::common::accounts;
 use crate::common::browser::Browser;
-use crate::common::{V2, apply, down, rollout, until_waiting, up};
+use crate::common::pages::Shell;
+use crate::common::{V2, apply, down, rollout, rollout_of, until_waiting, up};
 use e2e::harness::TestFolder;
-use e2e::playground::Options;
+use e2e::playground::{Options, Playground};
 use fantoccini::Locator;
 use serde_json::json;
 
@@ -52,6 +53,10 @@ async fn the_page_follows_a_rollout_without_a_reload_and_shows_a_killed_agent_as
     browser.until("prod-eu-west back", &format!("{row} return row.dataset.stale === 'false';")).await;
 
     assert_eq!(browser.run("return window.loadedOnce === true;").await.unwrap(), json!(true), "the page was reloaded");
+    browser.run("location.hash = '#filter=eu-west';").await.unwrap();
+    browser
+        .until("the member that a link names", "return document.querySelectorAll('tr[data-member]').length === 1;")
+        .await;
     a_square_follows_every_change_of_its_member(&browser).await;
     let heading = browser.page.find(Locator::Css("h1")).await.unwrap().text().await.unwrap();
     assert_eq!(heading, "playground");
@@ -110,15 +115,67 @@ async fn people_log_in_with_what_the_hub_knows_of_them_and_see_the_buttons_that_
 
     browser.page.find(Locator::Id("log-out")).await.unwrap().click().await.unwrap();
     browser.log_in(&token("alba").await).await;
-    browser.until("her button", "return document.querySelector('[data-act=Approve]') !== null;").await;
-    browser.page.find(Locator::Css("[data-act=Approve]")).await.unwrap().click().await.unwrap();
-    let said = browser.page.find(Locator::Id("act-text")).await.unwrap().text().await.unwrap();
-    assert_eq!(said, "The step that waits for a person goes on.");
-    browser.page.find(Locator::Id("act-do")).await.unwrap().click().await.unwrap();
+    assert!(press(&browser, "Abort", "too early").await.starts_with("The run ends now."));
+    browser.until("the way back", &card("card.dataset.phase === 'RolledBack'")).await;
+    press(&browser, "Retry", "now it is time").await;
+    assert_eq!(press(&browser, "Approve", "").await, "The step that waits for a person goes on.");
     browser.until("the end", &card("card.dataset.phase === 'Succeeded'")).await;
-    let who = kubectl.ok(&["get", "ra", "-o=jsonpath={.items[*].spec.who}"]).await.unwrap();
-    assert_eq!(who, "system:serviceaccount:people:alba");
+    let alba = "system:serviceaccount:people:alba";
+    assert_eq!(kubectl.ok(&["get", "ra", "-o=jsonpath={.items[*].spec.who}"]).await.unwrap(), [alba; 3].join(" "));
+    let shell = Shell::new(folder.path(), &[playground.dir()]).with("CLUSTERROLLOUT_TOKEN", token("vera").await);
+    let history = shell.run("kubectl clusterrollout history checkout --run 2").await;
+    assert!(history.lines().any(|line| line.contains("Approved") && line.contains(alba)), "{history}");
+
+    browser.page.find(Locator::Id("log-out")).await.unwrap().click().await.unwrap();
+    browser.log_in(&token("una").await).await;
+    a_person_sees_the_rollouts_that_they_may_get_and_no_other(&playground, &browser).await;
     tokio::time::timeout(Duration::from_secs(10), browser.page.clone().close()).await.unwrap().unwrap();
+}
+
+/// Presses a button and confirms it; answers what the page said that it would do.
+async fn press(browser: &Browser, button: &str, why: &str) -> String {
+    let selector = format!("[data-act={button}]");
+    browser
+        .until(
+            button,
+            &format!("return !document.getElementById('act').open && document.querySelector('{selector}') !== null;"),
+        )
+        .await;
+    // In one go, as the page may draw the buttons anew at any time.
+    browser.run(&format!("document.querySelector('{selector}').click();")).await.unwrap();
+    let said = browser.page.find(Locator::Id("act-text")).await.unwrap().text().await.unwrap();
+    assert_eq!(browser.faults(button).await, [""; 0]);
+    browser.page.find(Locator::Id("act-why")).await.unwrap().send_keys(why).await.unwrap();
+    browser.page.find(Locator::Id("act-do")).await.unwrap().click().await.unwrap();
+    said
+}
+
+async fn a_person_sees_the_rollouts_that_they_may_get_and_no_other(playground: &Playground, browser: &Browser) {
+    browser.until("her page", "return document.body.dataset.connection === 'live';").await;
+    let basket = "workload: {kind: Deployment, namespace: shop, name: basket, images: {app: basket}}";
+    let strategy = "{canary: {steps: [{setWeight: 100}]}}";
+    apply(playground, &rollout_of("basket", "clusterSelector: {matchLabels: {env: prod}}", basket, strategy)).await;
+    browser
+        .until(
+            "its member",
+            "return document.querySelector('tr[data-member]')?.textContent.includes('shop/basket') === true;",
+        )
+        .await;
+    let cards =
+        browser.run("return [...document.querySelectorAll('[data-rollout]')].map((card) => card.dataset.rollout);");
+    assert_eq!(cards.await.unwrap(), json!(["basket"]));
+    assert_eq!(browser.run("return document.body.textContent.includes('checkout');").await.unwrap(), json!(false));
+    let uid = playground.kubectl().ok(&["get", "csro", "checkout", "-o=jsonpath={.metadata.uid}"]).await.unwrap();
+    let run = format!("runs/{uid}/1");
+    let narrowed = [("rollouts", 200), ("clusters", 200), ("runs", 200), ("rollouts/basket/history", 200)];
+    for (path, status) in
+        narrowed.into_iter().chain([(run.as_str(), 404), ("rollouts/checkout/history", 403), ("decisions", 403)])
+    {
+        let ask = format!(
+            "return fetch('api/v1/{path}').then(async (answer) => [answer.status, (await answer.text()).includes('checkout')]);"
+        );
+        assert_eq!(browser.run(&ask).await.unwrap(), json!([status, false]), "{path}");
+    }
 }
 
 fn card(condition: &str) -> String {

@@ -48,3 +48,23 @@ async fn the_bases_for_kustomize_say_what_the_charts_say() {
         assert!(there == text, "{} is out of date: run make bases", file.display());
     }
 }
+
+#[tokio::test]
+async fn the_page_stays_on_loopback_and_a_value_replaces_the_pods_unless_they_take_it_up_themselves() {
+    let assets = assets().await;
+    let with = async |value: &str| {
+        let objects = charts::render(&assets, "rollout-hub", &["--set", value]).await.unwrap();
+        let config = objects.iter().find_map(|object| object["data"]["config.yaml"].as_str()).unwrap();
+        assert!(config.contains("people: \"127.0.0.1:8080\""), "{config}");
+        objects.iter().find(|object| object["kind"] == "StatefulSet").unwrap()["spec"]["template"].clone()
+    };
+    let usual = with("replicaCount=1").await;
+    for value in ["replicaCount=3", "gates.whenUnconfigured=TimerOnly", "alerts.resendSeconds=60"] {
+        assert_eq!(with(value).await, usual, "{value}");
+    }
+    for value in
+        ["agents.address=https://hub:7443", "people.exposed=true", "people.login=Always", "store.history.days=40"]
+    {
+        assert_ne!(with(value).await, usual, "{value}");
+    }
+}

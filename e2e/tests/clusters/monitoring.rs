@@ -89,6 +89,7 @@ async fn board(assets: &Assets, playground: &Playground, rendered: &Rendered, fo
     std::fs::create_dir_all(&logs).unwrap();
     let prometheus =
         Prometheus::prepare(assets, &Setup { dir: &dir, logs: &logs, targets: &targets, web: None }).unwrap();
+    std::fs::write(dir.join("hub.rules.yaml"), crds::yaml::to_string(&rendered.rules).unwrap()).unwrap();
     prometheus.part().start().await.unwrap();
     let strategy = "{canary: {steps: [{setWeight: 50, pause: 15}], soakSeconds: 1}, progressDeadlineSeconds: 20}";
     let targets = "targetClusters: [member-1, member-2]\n  analysis: {interval: 5}";

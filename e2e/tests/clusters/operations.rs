@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::common::installed::{Installed, SYSTEM};
 use crate::common::pages::{Shell, operations};
-use crate::common::{V1, V2, V3, eventually, until_printed};
+use crate::common::{V1, V2, V3, accounts, eventually, until_printed};
 
 /// The member and the rollout that the page names.
 const MEMBER: &str = "prod-eu";
@@ -29,6 +29,9 @@ async fn a_store_grows_shrinks_loses_volumes_and_is_upgraded_while_rollouts_go_o
     tokio::join!(next.follow("Upgrades"), fleet.roll_out(ROLLOUT, V3));
     let images = shell.run("kubectl -n rollout-system get pods -o=jsonpath={.items[*].spec..image}").await;
     assert_eq!(images.matches(NEXT_TAG).count(), 3, "{images}");
+    shell.follow("Upgrading members").await;
+    let image = shell.run("kubectl --context prod-eu -n rollout-system get daemonset -o=jsonpath={..image}").await;
+    assert!(image.ends_with(NEXT_TAG), "{image}");
     assert_eq!(epoch(&fleet).await, epoch_before, "it is still the store of the beginning");
     assert_eq!(fleet.generations().await, [generation + 5], "each rollout has changed the member once");
 
@@ -69,10 +72,29 @@ async fn a_fleet_outlives_a_stolen_key_and_its_hub_and_keeps_its_past() {
     fleet.roll_out(ROLLOUT, V1).await;
     until_runs(&fleet, 4).await;
 
+    the_page_is_exposed_and_the_plugin_still_reaches_it(&fleet, &shell).await;
     shell.follow("A cluster leaves").await;
+    let left = shell.run("kubectl --context prod-eu get daemonsets,namespaces -A -o name").await;
+    assert!(left.contains("namespace/rollout-system") && !left.contains("cluster-agent"), "{left}");
     shell.follow("Removal").await;
     shell.run("kubectl delete csro checkout --timeout=20s").await;
     assert_eq!(fleet.generations().await, [before[0] + 1], "workloads stay as they are");
+}
+
+/// Nothing but a value changes, and that one needs a restart.
+async fn the_page_is_exposed_and_the_plugin_still_reaches_it(fleet: &Installed, shell: &Shell) {
+    shell.follow("The dashboard for everybody").await;
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let page = format!("http://{}:8082", fleet.addresses().await[0]);
+    let policy = http.get(&page).send().await.unwrap().headers()["content-security-policy"].clone();
+    assert!(policy.to_str().unwrap().contains("default-src"), "{policy:?}");
+    assert_eq!(http.get(format!("{page}/api/v1/rollouts")).send().await.unwrap().status(), 401);
+    fleet.hub.kubectl().apply_server_side(accounts::PEOPLE).await.unwrap();
+    let history = "kubectl clusterrollout history checkout";
+    let token = shell.with("CLUSTERROLLOUT_TOKEN", accounts::token(&fleet.hub.kubectl(), "vera").await);
+    for said in [shell.run(history).await, token.run(&format!("{history} --controller {page}")).await] {
+        assert!(said.contains("Succeeded"), "{said}");
+    }
 }
 
 /// A hub with one replica and one member, after their first rollout.

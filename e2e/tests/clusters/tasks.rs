@@ -28,6 +28,33 @@ async fn each_command_of_the_pages_about_tasks_works_as_it_is_printed() {
         let image = format!("registry.example.com/checkout:{tag}");
         assert_eq!(members_with(&playground, &image).await.len(), 2, "after {name}: {said}");
     }
-    assert_says(&said, &["success-rate", "taken back", "RolledBack", "Approval", "looked at the canary"]);
+    assert_says(&said, &["success-rate", "exit code 1", "RolledBack", "Approval", "looked at the canary"]);
+    the_plugin_serves_terminals_and_scripts(&shell).await;
     down(playground).await;
+}
+
+async fn the_plugin_serves_terminals_and_scripts(shell: &Shell) {
+    // Each follows the rollout until its first picture has come, and `script` lends it a terminal.
+    let first = |command: &str, last_line: &str| {
+        format!("sed '/{last_line}/q' < <({command} 2>&1); kill $! 2>/dev/null || true")
+    };
+    let watch = "exec kubectl clusterrollout watch checkout";
+    assert_says(&shell.run(&first(watch, "healthy")).await, &["checkout: Succeeded, run"]);
+    let on_terminal = format!("exec script --quiet --flush --command 'stty cols 100 rows 30; {watch}' /dev/null");
+    assert_says(&shell.run(&first(&on_terminal, "2 healthy.\\[K")).await, &["\x1b[32m✔", "├─ ", "100%"]);
+    assert_says(&shell.run("kubectl clusterrollout explain checkout").await.to_lowercase(), &["trace"]);
+    assert_eq!(shell.run("kubectl clusterrollout get -o name").await.lines().count(), 1);
+    let complete = "kubectl clusterrollout completion > kubectl_complete-clusterrollout; chmod +x kubectl_complete-*
+        PATH=$PWD:$PATH kubectl __complete clusterrollout watch ch";
+    assert_says(&shell.run(complete).await, &["checkout\n"]);
+    let wait_after = |spec: &str| {
+        format!(
+            "kubectl patch csro checkout --type merge --patch '{{\"spec\": {spec}}}'
+            kubectl clusterrollout wait checkout --timeout ${{TIME:-2m}} || echo \"exit code $?\""
+        )
+    };
+    let invalid = r#"{"analysis": {"successRate": {"good": "{{nonsense}}", "total": "up"}}}"#;
+    assert_says(&shell.run(&wait_after(invalid)).await, &["nonsense", "exit code 1"]);
+    let paused = r#"{"analysis": null, "paused": true, "workload": {"images": {"app": "later"}}}"#;
+    assert_says(&shell.with("TIME", "2s").run(&wait_after(paused)).await, &["exit code 3"]);
 }

@@ -56,7 +56,7 @@ pub(crate) enum Command {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Waits until a rollout has succeeded. The exit code is 1 when it was taken back, and 3 when it has not ended in time
+    /// Waits until a rollout has succeeded. The exit code is 1 when it was taken back or is invalid, and 3 when it has not ended in time
     Wait {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollouts))]
@@ -105,9 +105,9 @@ pub(crate) enum Command {
     Enroll(Newcomer),
     /// Opens a way to the dashboard, until it is interrupted
     Dashboard {
-        /// Port on this machine; default is any that is free
-        #[arg(long, default_value_t = 0)]
-        port: u16,
+        /// Port on this machine; default is 8780, so that links work for colleagues too, or else any that is free
+        #[arg(long)]
+        port: Option<u16>,
         #[command(flatten)]
         controller: Controller,
     },

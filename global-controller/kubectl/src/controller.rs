@@ -14,6 +14,19 @@ const DEADLINE: Duration = Duration::from_secs(15);
 /// Deadline of a plan: its back-test may take two minutes.
 const PLAN_DEADLINE: Duration = Duration::from_secs(150);
 
+/// The variable with a token of the hub, for a controller at which people log in. The kubeconfig's credentials are never
+/// sent to a controller.
+const TOKEN: &str = "CLUSTERROLLOUT_TOKEN";
+
+/// A client of the controller at this URL, without a deadline.
+pub(crate) fn client(url: &str) -> Result<Client> {
+    let mut config = Config::new(url.parse().with_context(|| format!("\"{url}\" is no URL of a controller"))?);
+    config.auth_info.token = std::env::var(TOKEN).ok().map(|token| token.trim().to_owned().into());
+    // The page's stream lasts as long as it is looked at.
+    config.read_timeout = None;
+    Client::try_from(config).context("failed to make a client of the controller")
+}
+
 /// The runs of a rollout.
 pub(crate) async fn history(controller: &str, name: &str) -> Result<RolloutHistory> {
     let request = Request::new(format!("/api/v1/rollouts/{name}")).get("history", &GetParams::default())?;
@@ -54,14 +67,16 @@ async fn answer<T: DeserializeOwned>(
     request: http::Request<Vec<u8>>,
     deadline: Duration,
 ) -> Result<T> {
-    let address = controller.parse().with_context(|| format!("\"{controller}\" is no URL of a controller"))?;
-    let client = Client::try_from(Config::new(address)).context("failed to make a client of the controller")?;
+    let client = client(controller)?;
     let answer = tokio::time::timeout(deadline, client.request::<T>(request)).await;
     let unreachable =
         || format!("failed to ask the controller at {controller}: name another with --controller, or leave it out");
     let late = |_| anyhow!("it did not answer within {} s", deadline.as_secs());
     match answer.map_err(late).with_context(unreachable)? {
         Ok(answer) => Ok(answer),
+        Err(kube::Error::Api(status)) if status.code == 401 => {
+            Err(anyhow!("the controller says: {}; the variable {TOKEN} takes a token", status.message))
+        }
         Err(kube::Error::Api(status)) => Err(anyhow!("the controller says {}: {}", status.code, status.message)),
         Err(error) => Err(error).with_context(unreachable),
     }

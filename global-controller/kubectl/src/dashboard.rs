@@ -16,15 +16,18 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use kube::{Client, Config};
+use kube::Client;
 use people::{Hub, page};
 use tokio::net::TcpListener;
 
 use crate::arguments::{Connection, Controller};
+use crate::controller::client;
 use crate::reach::{ControllerAddress, reach};
 
 /// The pause before another way is tried when the pod behind the present one is gone.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The port of the page wherever it is free: a link that one person copies then works for another.
+const USUAL_PORT: u16 = 8780;
 /// Name of the cookie that this user's browser has.
 const COOKIE: &str = "rollout-page";
 /// Bytes of the secret.
@@ -41,9 +44,13 @@ struct Server {
 }
 
 /// Says where the page is, and serves it until it is interrupted.
-pub(crate) async fn run(hub: Hub, connection: &Connection, controller: &Controller, port: u16) -> Result<()> {
+pub(crate) async fn run(hub: Hub, connection: &Connection, controller: &Controller, port: Option<u16>) -> Result<()> {
     let ControllerAddress { url, forward: mut way } = reach(connection, controller).await?;
-    let listener = TcpListener::bind(("127.0.0.1", port)).await.with_context(|| format!("port {port} can't be had"))?;
+    let listener = match (TcpListener::bind(("127.0.0.1", port.unwrap_or(USUAL_PORT))).await, port) {
+        (bound, Some(port)) => bound.with_context(|| format!("port {port} can't be had"))?,
+        (Ok(listener), None) => listener,
+        (Err(_), None) => TcpListener::bind(("127.0.0.1", 0)).await.context("no port can be had")?,
+    };
     let port = listener.local_addr()?.port();
     let controllers = Arc::new(RwLock::new(client(&url)?));
     let secret: Arc<str> = secret()?.into();
@@ -75,14 +82,6 @@ pub(crate) async fn run(hub: Hub, connection: &Connection, controller: &Controll
     }
 }
 
-fn client(url: &str) -> Result<Client> {
-    let address = url.parse().with_context(|| format!("\"{url}\" is no URL of a controller"))?;
-    let mut config = Config::new(address);
-    // The page's stream lasts as long as it is looked at.
-    config.read_timeout = None;
-    Client::try_from(config).context("failed to make a client of the controller")
-}
-
 fn secret() -> Result<String> {
     let mut bytes = [0; SECRET_BYTES];
     let random = rustls::crypto::ring::default_provider().secure_random;
@@ -99,7 +98,8 @@ async fn open(State(server): State<Server>, Path(secret): Path<String>) -> Respo
     if secret != *server.secret {
         return (StatusCode::FORBIDDEN, "this address is of another time: run the command again").into_response();
     }
-    let cookie = format!("{COOKIE}={secret}; Path=/; HttpOnly; SameSite=Strict");
+    // A link in a chat must open the page. Other sites still can't read it, or press a button.
+    let cookie = format!("{COOKIE}={secret}; Path=/; HttpOnly; SameSite=Lax");
     ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use crds::{
-    ADDRESS_KEY, AGENT_IMAGE_KEY, AUTHORITIES_KEY, ENROLMENT_AUDIENCE, ENROLMENT_NAMESPACE, ENROLMENT_SECRET, HUB_KEY,
-    JOIN_CONFIG_MAP, MEMBER_KEY, MemberCluster, MemberClusterSpec, TOKEN_KEY, short_sha256,
+    ADDRESS_KEY, AGENT_IMAGE_KEY, AUTHORITIES_KEY, ConnectionType, ENROLMENT_AUDIENCE, ENROLMENT_NAMESPACE,
+    ENROLMENT_SECRET, HUB_KEY, JOIN_CONFIG_MAP, MEMBER_KEY, MemberCluster, MemberClusterSpec, TOKEN_KEY, short_sha256,
 };
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
@@ -22,10 +22,12 @@ use serde_json::{Value, json};
 
 use crate::arguments::{Connection, Newcomer};
 use crate::enroll_hosted;
-use crate::kubectl::{kubectl, printed, run_with_input};
+use crate::kubectl::{MISSING, kubectl, printed, run_with_input};
 
 /// The agent as it is installed without any value: generated from its chart.
 pub(crate) const AGENT: &str = include_str!("../../../deploy/member/install.yaml");
+/// The agent, as kubectl names it.
+const DAEMON_SET: &str = "daemonset/cluster-agent";
 /// Name of the controller's Service.
 const SERVICE: &str = "global-controller";
 /// Life of a token: the time to bring what is printed to a cluster.
@@ -36,7 +38,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const NOT_YET: u8 = 3;
 
 pub(crate) async fn run(hub: &Hub, connection: &Connection, newcomer: &Newcomer) -> Result<ExitCode> {
-    let Newcomer { name, member_context, member_kubeconfig, .. } = newcomer;
+    let Newcomer { name, namespace, member_context, member_kubeconfig, .. } = newcomer;
     let member = Connection {
         kubeconfig: member_kubeconfig.clone().or_else(|| connection.kubeconfig.clone()),
         context: member_context.clone(),
@@ -54,9 +56,11 @@ pub(crate) async fn run(hub: &Hub, connection: &Connection, newcomer: &Newcomer)
         return await_agent(hub, newcomer).await;
     }
     let join = Join::find(hub, newcomer).await?;
+    let is_printed = member_context.is_none() && member_kubeconfig.is_none();
+    let manager = if is_printed || newcomer.no_agent { None } else { other_manager(&member, namespace).await? };
     create_member(hub, newcomer, None).await?;
-    let text = manifests(newcomer, &join, &token(hub, name).await?)?;
-    if member_context.is_none() && member_kubeconfig.is_none() {
+    let text = manifests(newcomer, &join, &token(hub, name).await?, !newcomer.no_agent && manager.is_none())?;
+    if is_printed {
         print!("{text}");
         eprintln!(
             "MemberCluster {name} is on the hub. Apply the above in the cluster itself within an hour, with kubectl apply \
@@ -65,7 +69,18 @@ pub(crate) async fn run(hub: &Hub, connection: &Connection, newcomer: &Newcomer)
         return Ok(ExitCode::SUCCESS);
     }
     apply(&member, &text).await?;
-    println!("{name}: the agent is applied, and joins {}", join.address);
+    if let Some(manager) = manager {
+        // Its pods read where the hub is when they start.
+        in_member(&member, &["--namespace", namespace, "rollout", "restart", DAEMON_SET]).await?;
+        println!(
+            "{name}: the agent is managed by {manager} and stays as it is; it restarts, and joins {}",
+            join.address
+        );
+    } else if newcomer.no_agent {
+        println!("{name}: the agent's Secret is applied, with the address {}", join.address);
+    } else {
+        println!("{name}: the agent is applied, and joins {}", join.address);
+    }
     await_agent(hub, newcomer).await
 }
 
@@ -158,7 +173,16 @@ async fn create_member(hub: &Hub, newcomer: &Newcomer, connection: Option<crds::
     let spec = MemberClusterSpec { connection: connection.clone().unwrap_or_default(), cordoned: false };
     let mut member = MemberCluster::new(&newcomer.name, spec);
     member.metadata.labels = Some(newcomer.labels.iter().cloned().collect());
-    if answer(members.get_opt(&newcomer.name)).await?.is_none() {
+    let (name, known) = (&newcomer.name, answer(members.get_opt(&newcomer.name)).await?);
+    let is_hosted =
+        known.as_ref().is_some_and(|known| known.spec.connection.connection_type == ConnectionType::Kubeconfig);
+    if is_hosted && connection.is_none() {
+        bail!(
+            "hosts look after {name}: add --hosted to give them a new kubeconfig. For an agent in their place first run \
+             kubectl patch mc {name} --type=json --patch='[{{\"op\": \"remove\", \"path\": \"/spec/connection\"}}]'"
+        );
+    }
+    if known.is_none() {
         let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         answer(members.create(&parameters, &member)).await?;
     } else if !newcomer.labels.is_empty() || connection.is_some() {
@@ -200,8 +224,8 @@ async fn token(hub: &Hub, name: &str) -> Result<String> {
 }
 
 /// All that the cluster needs, as YAML.
-fn manifests(newcomer: &Newcomer, join: &Join, token: &str) -> Result<String> {
-    let Newcomer { name, namespace, no_agent, .. } = newcomer;
+fn manifests(newcomer: &Newcomer, join: &Join, token: &str, with_agent: bool) -> Result<String> {
+    let Newcomer { name, namespace, .. } = newcomer;
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
@@ -210,7 +234,7 @@ fn manifests(newcomer: &Newcomer, join: &Join, token: &str) -> Result<String> {
             MEMBER_KEY: name, HUB_KEY: join.address, AUTHORITIES_KEY: join.authorities, TOKEN_KEY: token,
         },
     });
-    let mut objects = if *no_agent { Vec::new() } else { agent(namespace, &join.image, token)? };
+    let mut objects = if with_agent { agent(namespace, &join.image, token)? } else { Vec::new() };
     objects.push(secret);
     let mut text = String::new();
     for object in objects {
@@ -237,6 +261,32 @@ pub(crate) async fn apply(member: &Connection, text: &str) -> Result<()> {
     command.arg(format!("--field-manager={FIELD_MANAGER}"));
     let output = run_with_input(command, text.as_bytes()).await?;
     printed(&output).map(drop).map_err(|words| anyhow!("the cluster refuses the agent: {words}"))
+}
+
+/// The manager of the cluster's agent, if that is somebody else, such as Helm. Its options and rights may be narrower than
+/// those of [`AGENT`], so they are not overwritten.
+pub(crate) async fn other_manager(member: &Connection, namespace: &str) -> Result<Option<String>> {
+    let get =
+        ["--namespace", namespace, "get", DAEMON_SET, "--ignore-not-found", "--show-managed-fields", "--output=json"];
+    let text = in_member(member, &get).await?;
+    if text.trim_ascii().is_empty() {
+        return Ok(None);
+    }
+    Ok(manager_of(&serde_json::from_slice(&text).context("kubectl prints an agent that can't be read")?))
+}
+
+fn manager_of(daemon_set: &Value) -> Option<String> {
+    let metadata = &daemon_set["metadata"];
+    let entries = metadata["managedFields"].as_array().into_iter().flatten();
+    let of_pods = entries.filter(|entry| entry.pointer("/fieldsV1/f:spec/f:template/f:spec").is_some());
+    let other = of_pods.filter_map(|entry| entry["manager"].as_str()).find(|manager| *manager != FIELD_MANAGER);
+    metadata["labels"]["app.kubernetes.io/managed-by"].as_str().or(other).map(crate::output::on_a_line)
+}
+
+/// Runs kubectl in the cluster, and answers what it prints.
+async fn in_member(member: &Connection, arguments: &[&str]) -> Result<Vec<u8>> {
+    let output = kubectl(member).args(arguments).output().await.context(MISSING)?;
+    printed(&output).map(<[u8]>::to_vec).map_err(|words| anyhow!("the cluster can't be asked about its agent: {words}"))
 }
 
 /// Waits until the hub hears the agent.
@@ -279,6 +329,16 @@ async fn await_agent(hub: &Hub, newcomer: &Newcomer) -> Result<ExitCode> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_agent_is_ours_until_somebody_else_sets_a_field_of_its_pods() {
+        let with = |manager: &str, part: &str| {
+            let entry = |manager: &str, part: &str| json!({"manager": manager, "fieldsV1": {"f:spec": {"f:template": {part: {}}}}});
+            manager_of(&json!({"metadata": {"managedFields": [entry(FIELD_MANAGER, "f:spec"), entry(manager, part)]}}))
+        };
+        assert_eq!(with("kubectl-rollout", "f:metadata"), None);
+        assert_eq!(with("kustomize-controller", "f:spec").as_deref(), Some("kustomize-controller"));
+    }
 
     #[test]
     fn the_agent_gets_the_hubs_image_and_new_pods_for_each_token() {

@@ -14,7 +14,7 @@ use people::{FIELD_MANAGER, Hub, answer};
 use serde_json::{Value, json};
 
 use crate::arguments::{Connection, Newcomer};
-use crate::enroll::{AGENT, apply};
+use crate::enroll::{AGENT, apply, other_manager};
 use crate::kubectl::{MISSING, kubectl, printed};
 
 /// Account of the agent, and the Secret with its token.
@@ -29,6 +29,9 @@ const ATTEMPTS: usize = 30;
 pub(crate) async fn prepare(hub: &Hub, member: &Connection, newcomer: &Newcomer) -> Result<crds::Connection> {
     let Newcomer { name, namespace, .. } = newcomer;
     let cluster = address(member).await?;
+    if let Some(manager) = other_manager(member, namespace).await? {
+        bail!("{name} has an agent that is managed by {manager}, whose rights would be overwritten: remove it first");
+    }
     apply(member, &account(namespace)?).await?;
     let kubeconfig = json!({
         "apiVersion": "v1",

@@ -1,7 +1,7 @@
 //! A rollout as a tree for people who watch it: its steps, what the present one waits for, and members that need attention.
 //! Pure.
 
-use crds::{Approval, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Step};
+use crds::{Approval, ClusterScopeRollout, ClusterScopeRolloutStatus, Counts, Phase, Step};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 
@@ -106,9 +106,26 @@ fn steps(rollout: &ClusterScopeRollout) -> Vec<String> {
     canary.steps.iter().chain([&last]).map(words).collect()
 }
 
-/// The wait, and the members that need attention.
+/// The members by state, as "4 healthy, 1 updating, 5 to come"; none without members.
+fn counted(counts: Counts) -> Option<String> {
+    let Counts { healthy, in_flux, owed, returning, returned, not_started, .. } = counts;
+    let states = [
+        (healthy, "healthy"),
+        (in_flux, "updating"),
+        (owed, "owed"),
+        (returning, "going back"),
+        (returned, "back"),
+        (not_started, "to come"),
+    ];
+    let words: Vec<String> =
+        states.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")).collect();
+    (!words.is_empty()).then(|| words.join(", "))
+}
+
+/// The members by state, the wait, and the members that need attention.
 fn details(status: &ClusterScopeRolloutStatus, trunk: &str) -> Vec<(Option<Standing>, String, String)> {
     let mut texts: Vec<(Option<Standing>, String)> = Vec::new();
+    texts.extend(counted(status.counts).map(|text| (None, text)));
     if let Some(waiting) = &status.waiting_on {
         texts.push((None, format!("{}: {}", waiting.reason, waiting.message)));
     }
@@ -162,7 +179,7 @@ mod tests {
     fn a_tree_has_the_steps_the_wait_and_the_members_that_need_attention() {
         let status = json!({
             "phase": "Holding", "run": 2, "step": 2, "stepSummary": "2/3", "healthySummary": "4/10",
-            "startedAt": "2026-01-01T00:00:00Z", "counts": {"failed": 1},
+            "startedAt": "2026-01-01T00:00:00Z", "counts": {"failed": 1, "healthy": 4, "inFlux": 1, "notStarted": 5},
             "waitingOn": {"reason": "MemberFailed", "message": "1 member unhealthy"},
             "clusters": [{"name": "prod-eu", "state": "Unhealthy", "message": "pod 'web-1'\tcrashes\u{1b}"}],
         });
@@ -170,6 +187,7 @@ mod tests {
 ● checkout  Holding  run 2, 4/10 healthy, 1 failed, 10m
 ├─ ✔ 10%, then 5m
 ├─ ● 50%, then an approval
+│  ├─ 4 healthy, 1 updating, 5 to come
 │  ├─ MemberFailed: 1 member unhealthy
 │  └─ ✖ prod-eu  Unhealthy: pod 'web-1' crashes 
 └─ ○ 100%, then 5m";

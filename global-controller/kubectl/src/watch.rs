@@ -104,7 +104,7 @@ pub(crate) async fn run(hub: &Hub, name: Option<&str>, format: Format) -> Result
     Ok(())
 }
 
-/// Waits until a rollout has succeeded, or was taken back, and says so by the exit code.
+/// Waits until a rollout has succeeded, was taken back or is refused as invalid, and says so by the exit code.
 pub(crate) async fn wait(hub: &Hub, name: &str, most: Duration) -> Result<ExitCode> {
     let mut follower = Follower::new(hub, Some(name)).await?;
     let mut shown: BTreeMap<String, String> = BTreeMap::new();
@@ -131,7 +131,10 @@ pub(crate) async fn wait(hub: &Hub, name: &str, most: Duration) -> Result<ExitCo
 fn end_of(rollout: &ClusterScopeRollout) -> Option<ExitCode> {
     let status = rollout.status.as_ref()?;
     let is_present = Some(status.observed_generation) == rollout.metadata.generation;
+    // The phase of an invalid specification is that of the run before it.
+    let is_refused = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Invalid");
     match status.phase.filter(|_| is_present)? {
+        _ if is_refused => Some(ExitCode::FAILURE),
         Phase::Succeeded => Some(ExitCode::SUCCESS),
         Phase::RolledBack | Phase::Failed => Some(ExitCode::FAILURE),
         _ => None,
@@ -195,15 +198,18 @@ mod tests {
 
     #[test]
     fn a_wait_ends_with_the_rollout_as_it_is_wanted_now() {
-        let end = |phase: &str, observed: i64| {
+        let end_waiting = |phase: &str, observed: i64, reason: &str| {
             let object = json!({
                 "apiVersion": "rollout.example.com/v1alpha1", "kind": "ClusterScopeRollout",
                 "metadata": {"name": "checkout", "generation": 3},
                 "spec": {"targetClusters": ["east"], "rolloutStrategy": {"canary": {"steps": []}}},
-                "status": {"phase": phase, "observedGeneration": observed, "run": 2},
+                "status": {"phase": phase, "observedGeneration": observed, "run": 2, "waitingOn": {"reason": reason, "message": ""}},
             });
             end_of(&serde_json::from_value(object).unwrap()).map(|code| code == ExitCode::SUCCESS)
         };
+        let end = |phase: &str, observed: i64| end_waiting(phase, observed, "Owed");
+        assert_eq!(end_waiting("Succeeded", 3, "Invalid"), Some(false), "that was the change before");
+        assert_eq!(end_waiting("Pending", 3, "Invalid"), Some(false));
         assert_eq!(end("Succeeded", 3), Some(true));
         assert_eq!(end("RolledBack", 3), Some(false));
         assert_eq!(end("Succeeded", 2), None, "that was the change before");

@@ -1,5 +1,6 @@
 //! The hub's API server, as a person reaches it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
@@ -7,6 +8,7 @@ use crds::{ClusterScopeRollout, GROUP, Places, RolloutAction};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{
     NonResourceAttributes, ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
+    SelfSubjectRulesReview, SelfSubjectRulesReviewSpec,
 };
 use kube::api::{ListParams, ObjectList, ObjectMeta, PostParams, Request};
 use kube::{Api, Client, Resource as _};
@@ -14,6 +16,9 @@ use serde_json::value::RawValue;
 
 /// Deadline of one answer of the hub.
 const DEADLINE: Duration = Duration::from_secs(15);
+
+/// Rollouts that are asked about by name for one person: each costs the hub a question.
+const MAX_NAMES: usize = 100;
 
 /// The API server's code for an object that was written in between.
 const CONFLICT: u16 = 409;
@@ -66,6 +71,28 @@ impl Hub {
     /// True if the user has this verb on a rollout, or without a name on all of them.
     pub async fn may(&self, verb: &str, name: Option<&str>) -> Result<bool> {
         self.may_on(verb, "clusterscoperollouts", name).await
+    }
+
+    /// The rollouts that a role lets the user get by name (`resourceNames`), whether they exist or not: the first 100.
+    pub async fn gettable_by_name(&self) -> Result<BTreeSet<String>> {
+        let spec = SelfSubjectRulesReviewSpec { namespace: Some("default".to_owned()) };
+        let question = SelfSubjectRulesReview { metadata: ObjectMeta::default(), spec, status: None };
+        let reviews: Api<SelfSubjectRulesReview> = Api::all(self.client.clone());
+        let review = answer(reviews.create(&PostParams::default(), &question)).await?;
+        let mut named = BTreeSet::new();
+        for rule in review.status.map(|status| status.resource_rules).unwrap_or_default() {
+            if rule.resources.iter().flatten().any(|resource| resource == "clusterscoperollouts") {
+                named.extend(rule.resource_names.unwrap_or_default());
+            }
+        }
+        // The rules are only candidates: they include those of the namespace, which don't count for rollouts.
+        let mut gettable = BTreeSet::new();
+        for name in named.into_iter().take(MAX_NAMES) {
+            if self.may("get", Some(&name)).await? {
+                gettable.insert(name);
+            }
+        }
+        Ok(gettable)
     }
 
     /// True if the user has this verb in all of these places.

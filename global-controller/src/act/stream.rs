@@ -10,6 +10,7 @@ use federated_store::{ReadError, Store};
 use mutual_tls::Peer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
 use super::{least_epoch, objects};
 use crate::fault;
@@ -188,7 +189,8 @@ impl Stream<'_> {
             StreamEnd
         })?;
         let generation = assignment.spec.fence.generation;
-        self.line(&AssignmentEvent::Assign(assignment)).await?;
+        let span = telemetry::span("assign", &assignment.spec.rollout.uid, assignment.spec.rollout.run);
+        self.line(&AssignmentEvent::Assign(assignment)).instrument(span).await?;
         self.sent.insert(rollout, generation);
         Ok(())
     }

@@ -166,3 +166,24 @@ fn a_page_is_told_of_a_new_leader_and_of_its_loss_but_not_of_each_election_that_
         assert_eq!(ids, vec![json!(leader); events], "term {term}");
     }
 }
+
+#[tokio::test]
+async fn a_page_of_some_rollouts_hears_of_those_and_of_their_members_alone() {
+    use futures::StreamExt as _;
+
+    let mut page = Page::open();
+    let narrowed = |name: &str| Box::pin(narrowed_updates(Arc::clone(&page.board), Arc::new([name.to_owned()].into())));
+    let (mut own, mut other) = (narrowed("checkout"), narrowed("basket"));
+    for stream in [&mut own, &mut other] {
+        let snapshot = data(&stream.next().await.unwrap(), "snapshot").unwrap();
+        assert_eq!((&snapshot["clusters"], &snapshot["rollouts"]), (&json!([]), &json!([])));
+    }
+    page.apply("u", &json!({}));
+    page.assign("u");
+    page.pictures.hear_here("m000");
+    page.told("rollout");
+    assert_eq!(data(&own.next().await.unwrap(), "rollout").unwrap()["name"], "checkout");
+    assert_eq!(data(&own.next().await.unwrap(), "cluster").unwrap()["name"], "m000");
+    assert!(data(&own.next().await.unwrap(), "time").unwrap()["heartbeatAgeMillis"]["m000"].is_u64());
+    assert_eq!(data(&other.next().await.unwrap(), "time").unwrap()["heartbeatAgeMillis"], json!({}));
+}

@@ -1,6 +1,6 @@
 // The dashboard. What is shown is what the controller sent last, and how long ago that was.
 
-import { drawFleet, drawLegend } from "./fleet.js";
+import { drawFleet, drawLegend, groupBy } from "./fleet.js";
 import { byId, button, clock, dateAndTime, duration, element, group, placeInOrder, plural, setData, setNote, setText, spaced, theme, timeOfDay } from "./page.js";
 import { drawPast, loadOlder } from "./past.js";
 import { runLink, showRun } from "./run.js";
@@ -552,6 +552,25 @@ function timesText(data, serverNow) {
 function narrow(words) {
   byId("filter").value = words;
   byId("members-heading").scrollIntoView({ block: "start" });
+  noteView();
+}
+
+// The page's address has filter and grouping, so that a link shows the same members.
+function noteView() {
+  const view = new URLSearchParams();
+  if (byId("filter").value) view.set("filter", byId("filter").value);
+  if (byId("attention-only").checked) view.set("attention", "1");
+  if (byId("group-by").value) view.set("group", byId("group-by").value);
+  history.replaceState(null, "", `#${view}`);
+  drawSoon();
+}
+
+function takeView() {
+  const view = new URLSearchParams(location.hash.slice(1));
+  if (view.has("run")) return;
+  byId("filter").value = view.get("filter") ?? "";
+  byId("attention-only").checked = view.has("attention");
+  if (view.has("group")) groupBy(view.get("group"));
   drawSoon();
 }
 
@@ -680,7 +699,7 @@ async function askWho() {
   try {
     const [me, look] = await Promise.all([fetch("api/v1/me"), fetch("api/v1/rollouts", { method: "HEAD" })]);
     byId("login").hidden = look.status !== 401 && look.status !== 403;
-    if (look.status === 403) setText(byId("login-note"), "You may not see rollouts: ask for the verb list on clusterscoperollouts.");
+    if (look.status === 403) setText(byId("login-note"), "You may not see rollouts: ask for the verb get on clusterscoperollouts.");
     people.user = me.ok ? (await me.json()).user : null;
   } catch {
     return; // The banner says that the connection is lost.
@@ -798,13 +817,15 @@ function tick() {
 byId("login").addEventListener("submit", logIn);
 byId("log-out").addEventListener("click", logOut);
 byId("act-cancel").addEventListener("click", () => byId("act").close());
-byId("filter").addEventListener("input", drawSoon);
-byId("attention-only").addEventListener("change", drawSoon);
-byId("group-by").addEventListener("change", drawSoon);
+byId("filter").addEventListener("input", noteView);
+byId("attention-only").addEventListener("change", noteView);
+byId("group-by").addEventListener("change", noteView);
+addEventListener("hashchange", takeView);
 byId("past").addEventListener("toggle", drawPast);
 addEventListener("hashchange", showRun);
 theme.addEventListener("change", drawLegend);
 setInterval(tick, 1000);
+takeView();
 drawLegend();
 askWho();
 open();

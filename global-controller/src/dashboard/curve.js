@@ -143,8 +143,10 @@ function markWaves(chart, waves, stroke) {
 function table(name, points) {
   const head = ["Time", "Passed", "Failed", "Unknown", "Lowest", "Median", "Highest", "Members"];
   const cells = (tag, texts) => group("tr", "", ...texts.map((text) => element(tag, "", String(text))));
-  const members = ({ members = {}, isShare }) => {
-    const all = Object.entries(members).sort(([, left], [, right]) => left - right);
+  const members = ({ members = {}, isShare, atLeast, atMost }) => {
+    // The worst first: those that are furthest beyond a limit, or next to it.
+    const margin = (number) => (atMost === undefined ? number : Math.min(atMost - number, number - (atLeast ?? -Infinity)));
+    const all = Object.entries(members).sort(([, left], [, right]) => margin(left) - margin(right));
     const some = all.slice(0, MAX_MEMBERS).map(([member, number]) => `${member} ${value(number, isShare)}`);
     return some.join(", ") + (all.length > MAX_MEMBERS ? `, and ${all.length - MAX_MEMBERS} more` : "");
   };

@@ -35,6 +35,7 @@ const PAINT = {
 };
 
 let colours = {};
+let linked = null; // the label that a link names, until the fleet is grouped by it
 const rows = new Map(); // "label value" -> the parts of its row, and what was drawn in it
 let labels = { version: -1, found: [] };
 
@@ -70,10 +71,17 @@ function labelsOf(judged, version) {
   return labels.found;
 }
 
+// Groups the fleet by a label when it is drawn next.
+export function groupBy(key) {
+  linked = key;
+}
+
 function fillChoice(select, found) {
   const keys = ["", ...found.map(({ key }) => key)];
-  if (select.dataset.keys === keys.join()) return;
-  const before = select.dataset.keys ? select.value : (found.find(({ count }) => count <= FEW_VALUES)?.key ?? "");
+  const wanted = keys.includes(linked) ? linked : null;
+  if (wanted === null && select.dataset.keys === keys.join()) return;
+  const before = wanted ?? (select.dataset.keys ? select.value : (found.find(({ count }) => count <= FEW_VALUES)?.key ?? ""));
+  if (wanted !== null) linked = null;
   select.dataset.keys = keys.join();
   select.replaceChildren(...keys.map((key) => {
     const option = element("option", "", key || "nothing");

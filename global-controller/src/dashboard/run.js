@@ -15,7 +15,7 @@ const STAGES = {
   Finishing: { tone: "bad", text: "finishing" },
   RollingBack: { tone: "bad", text: "going back" },
 };
-const OUTCOMES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "calm" };
+const OUTCOMES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "calm", Abandoned: "calm" };
 // Events that are the doing of a person, as their messages say by whom.
 const PEOPLE = new Set(["Approved", "Aborted", "Retried", "Resumed", "HubAccepted"]);
 
@@ -96,14 +96,14 @@ function limits({ missingFiles, goneUntil, goneBecause }) {
   return parts.join(" ");
 }
 
-// Times of equal step and stage, one after the other. Decisions go on after the end: members join late, or drift.
+// Times of equal step, stage and hold, one after the other. Decisions go on after the end: members join late, or drift.
 function segments(decisions, [started, end]) {
   const found = [];
-  for (const { at, step, stage } of decisions.filter(({ at }) => at <= end)) {
+  for (const { at, step, stage, heldFor } of decisions.filter(({ at }) => at <= end)) {
     const last = found.at(-1);
-    if (last?.step === step && last.stage === stage) continue;
+    if (last?.step === step && last.stage === stage && last.heldFor === heldFor) continue;
     if (last) last.to = at;
-    found.push({ from: Math.max(at, started), to: end, step, stage });
+    found.push({ from: Math.max(at, started), to: end, step, stage, heldFor });
   }
   return found.filter(({ stage }) => STAGES[stage]);
 }
@@ -111,8 +111,9 @@ function segments(decisions, [started, end]) {
 function drawTimeline(decisions, span) {
   const whole = Math.max(1, span[1] - span[0]);
   const parts = segments(decisions, span);
-  byId("run-timeline").replaceChildren(...parts.map(({ from, to, step, stage }) => {
-    const { tone, text } = STAGES[stage];
+  byId("run-timeline").replaceChildren(...parts.map(({ from, to, step, stage, heldFor }) => {
+    const held = heldFor === "Paused" ? "paused by a person" : `holds: ${spaced(heldFor ?? "")}`;
+    const { tone, text } = heldFor ? { tone: "bad", text: held } : STAGES[stage];
     const said = `step ${step}: ${text}`;
     const part = group("li", `tone-${tone}`, element("span", "", said), element("small", "", duration(to - from)));
     part.title = `${said}, ${when(from, span)} to ${when(to, span)}`;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, VARY};
@@ -10,11 +11,13 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
+use tokio::sync::Semaphore;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::board::{Board, GZIP_HEADER, Update};
+use super::login::Session;
+use super::sight::Sight;
+use crate::board::{Board, GZIP_HEADER, Update, narrowed_updates};
 
 /// Pages that are open at once; each costs a task and what it falls behind.
 const MAX_PAGES: usize = 500;
@@ -36,16 +39,32 @@ struct Follower {
     board: Arc<Board>,
     receiver: Receiver<Update>,
     next: Option<Update>,
-    _permit: OwnedSemaphorePermit,
 }
 
-/// Serves one page. The time, which is told each second, keeps the connection alive.
-pub(super) async fn serve(State(Pages { board, open }): State<Pages>, headers: HeaderMap) -> Response {
+/// Serves one page, as long as its person's login lasts. The time, which is told each second, keeps the connection alive.
+pub(super) async fn serve(
+    State(Pages { board, open }): State<Pages>,
+    Extension(sight): Extension<Sight>,
+    session: Option<Extension<Session>>,
+    headers: HeaderMap,
+) -> Response {
     let Ok(permit) = Semaphore::try_acquire_owned(open) else {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("{MAX_PAGES} pages are open already")).into_response();
     };
-    let (snapshot, receiver) = board.subscribe();
-    let updates = updates(Follower { board, receiver, next: Some(snapshot), _permit: permit });
+    let updates = match sight {
+        Sight::All => {
+            let (snapshot, receiver) = board.subscribe();
+            updates(Follower { board, receiver, next: Some(snapshot) }).boxed()
+        }
+        Sight::Only(names) => narrowed_updates(board, names).boxed(),
+    };
+    let updates = updates.take_until(async move {
+        let _open = permit;
+        match session {
+            Some(Extension(session)) => session.ended().await,
+            None => std::future::pending().await,
+        }
+    });
     let kind = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-cache"), (VARY, "accept-encoding")];
     if takes_gzip(&headers) {
         // A fleet of 10,000 members is some MB of text that repeats itself.

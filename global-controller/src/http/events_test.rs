@@ -16,7 +16,13 @@ fn pages() -> Pages {
 }
 
 async fn open(pages: &Pages, codings: &str) -> Response {
-    serve(State(pages.clone()), [(ACCEPT_ENCODING, codings.parse().unwrap())].into_iter().collect()).await
+    serve(
+        State(pages.clone()),
+        Extension(Sight::All),
+        None,
+        [(ACCEPT_ENCODING, codings.parse().unwrap())].into_iter().collect(),
+    )
+    .await
 }
 
 /// The items that a stream has without waiting.
@@ -41,8 +47,8 @@ async fn a_page_gets_everything_at_once_in_a_coding_that_it_takes() {
 
 #[test]
 fn a_page_that_fell_behind_gets_everything_again_and_no_older_change_after_it() {
-    let (Pages { board, open }, (sender, receiver)) = (pages(), broadcast::channel(2));
-    let follower = Follower { board, receiver, next: None, _permit: open.try_acquire_owned().unwrap() };
+    let (Pages { board, .. }, (sender, receiver)) = (pages(), broadcast::channel(2));
+    let follower = Follower { board, receiver, next: None };
     let mut page = Box::pin(updates(follower).map(|update| update.text().starts_with(SNAPSHOT)));
     for (changes, are_snapshots) in [(2, vec![false, false]), (3, vec![true])] {
         for number in 0..changes {

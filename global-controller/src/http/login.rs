@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::dashboard;
+use super::sight::Sight;
 
 /// Name of the cookie with the token.
 const COOKIE: &str = "rollout-token";
@@ -53,9 +54,36 @@ pub(crate) struct Login {
 /// The hub's answer about a token.
 #[derive(Clone)]
 enum Verdict {
-    /// The person may see rollouts.
-    Welcome(Hub),
+    /// The person may see these rollouts.
+    Welcome(Hub, Sight),
     Refused(StatusCode, String),
+}
+
+/// The login of one person, for an answer that lasts longer than a verdict.
+#[derive(Clone)]
+pub(super) struct Session {
+    login: Login,
+    token: String,
+    sight: Sight,
+}
+
+impl Session {
+    /// Returns when the token has ended, or shows other rollouts than before. A hub that is away ends nothing.
+    pub async fn ended(self) {
+        loop {
+            tokio::time::sleep(KNOWN_FOR).await;
+            if !self.lasts().await {
+                return;
+            }
+        }
+    }
+
+    async fn lasts(&self) -> bool {
+        match self.login.judge(&self.token).await {
+            Verdict::Welcome(_, sight) => sight == self.sight,
+            Verdict::Refused(status, _) => status.is_server_error(),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -99,10 +127,10 @@ impl Login {
             Ok(hub) => hub,
             Err(error) => return Verdict::Refused(StatusCode::BAD_REQUEST, format!("this is no token: {error}")),
         };
-        match async { anyhow::Ok((hub.who().await?, hub.may("list", None).await?)) }.await {
-            Ok((_, true)) => Verdict::Welcome(hub),
-            Ok((who, false)) => {
-                let why = format!("user \"{who}\" may not see rollouts: ask for the verb list on clusterscoperollouts");
+        match async { anyhow::Ok((hub.who().await?, Sight::of(&hub).await?)) }.await {
+            Ok((_, Some(sight))) => Verdict::Welcome(hub, sight),
+            Ok((who, None)) => {
+                let why = format!("user \"{who}\" may not see rollouts: ask for the verb get on clusterscoperollouts");
                 Verdict::Refused(StatusCode::FORBIDDEN, why)
             }
             Err(error) => {
@@ -117,18 +145,28 @@ impl Login {
     }
 }
 
-/// Puts the person into the request's extensions, or refuses the request.
+/// Puts the person, their sight and their session into the request's extensions, or refuses the request.
 pub(crate) async fn check(State(login): State<Login>, mut request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let is_open = OPEN.contains(&path) || dashboard::is_file(path);
-    let verdict = match token(request.headers()) {
-        Some(token) => Some(login.judge(&token).await),
+    let judged = match token(request.headers()) {
+        Some(token) => Some((login.judge(&token).await, token)),
         None => None,
     };
-    match verdict {
-        Some(Verdict::Welcome(hub)) => drop(request.extensions_mut().insert(hub)),
-        Some(Verdict::Refused(status, why)) if !is_open => return (status, why).into_response(),
-        None if login.required && !is_open => {
+    match judged {
+        Some((Verdict::Welcome(_, sight), _)) if !is_open && !sight.admits(path) => {
+            let why = "this is about rollouts that you may not see: ask for the verb get on clusterscoperollouts";
+            return (StatusCode::FORBIDDEN, why).into_response();
+        }
+        Some((Verdict::Welcome(hub, sight), token)) => {
+            let extensions = request.extensions_mut();
+            extensions.insert(hub);
+            extensions.insert(sight.clone());
+            extensions.insert(Session { login, token, sight });
+        }
+        Some((Verdict::Refused(status, why), _)) if !is_open => return (status, why).into_response(),
+        None if !login.required => drop(request.extensions_mut().insert(Sight::All)),
+        None if !is_open => {
             return (StatusCode::UNAUTHORIZED, "log in first, with a token of yours for the hub").into_response();
         }
         _ => {}
@@ -175,7 +213,7 @@ async fn log_in(State(login): State<Login>, Json(Credentials { token }): Json<Cr
     }
     match login.judge(token).await {
         Verdict::Refused(status, why) => (status, why).into_response(),
-        Verdict::Welcome(_) => cookies(token, COOKIE_SECONDS),
+        Verdict::Welcome(..) => cookies(token, COOKIE_SECONDS),
     }
 }
 

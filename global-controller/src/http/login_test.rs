@@ -6,13 +6,13 @@ use axum::{Router, middleware};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{KNOWN_FOR, Login, MAX_KNOWN, Verdict, check};
+use super::{KNOWN_FOR, Login, MAX_KNOWN, Session, Sight, Verdict, check};
 use crate::http::test_calls::{Answer, Call};
 use crate::http::test_users::{LOOK, Users};
 
 /// A page that "ada" may see, and "bob" may not.
 async fn page(required: bool) -> (Users, Login, Router) {
-    let (users, config) = Users::serve(&[("ada", LOOK), ("bob", "get clusterscoperollouts")]).await;
+    let (users, config) = Users::serve(&[("ada", LOOK), ("bob", "watch clusterscoperollouts")]).await;
     let login = Login::new(config, required);
     let routes = login.routes().merge(people::page::routes()).route("/data", get(|| async {}));
     (users, login.clone(), routes.layer(middleware::from_fn_with_state(login, check)))
@@ -106,4 +106,21 @@ async fn a_flood_of_tokens_neither_fills_the_memory_nor_locks_people_out() {
     let_verdicts_expire(&login);
     assert_eq!(look(&routes, "ada").await.status, 200);
     assert_eq!(login.known().len(), 1);
+}
+
+#[tokio::test]
+async fn an_open_page_ends_with_its_token_or_its_right_and_not_with_an_outage() {
+    let (users, login, _) = page(true).await;
+    let session = Session { login: login.clone(), token: "ada".to_owned(), sight: Sight::All };
+    let lasts = async || {
+        let_verdicts_expire(&login);
+        session.lasts().await
+    };
+    assert!(lasts().await);
+    users.allow("ada", "watch clusterscoperollouts");
+    assert!(!lasts().await);
+    users.delete("ada");
+    assert!(!lasts().await);
+    users.break_down();
+    assert!(lasts().await);
 }

@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 
 use super::events::{self, Pages};
 use super::login::{self, Login};
+use super::sight::Sight;
 use super::{ErrorAnswer, alerts, dashboard, guard, history, plan, runs, uid_of};
 use crate::act::objects::Payloads;
 use crate::board::{Board, ClusterView, RolloutView};
@@ -100,12 +101,22 @@ async fn leader(State(Pages { board, .. }): State<Pages>) -> Json<Leader> {
     Json(board.leader())
 }
 
-async fn rollouts(State(Pages { board, .. }): State<Pages>) -> Json<Vec<RolloutView>> {
-    Json(board.rollouts())
+async fn rollouts(
+    State(Pages { board, .. }): State<Pages>,
+    Extension(sight): Extension<Sight>,
+) -> Json<Vec<RolloutView>> {
+    Json(board.rollouts().into_iter().filter(|rollout| sight.has(&rollout.name)).collect())
 }
 
-async fn clusters(State(Pages { board, .. }): State<Pages>) -> Json<Vec<ClusterView>> {
-    Json(board.clusters())
+async fn clusters(
+    State(Pages { board, .. }): State<Pages>,
+    Extension(sight): Extension<Sight>,
+) -> Json<Vec<ClusterView>> {
+    let all = board.clusters();
+    Json(match sight {
+        Sight::All => all,
+        Sight::Only(names) => all.iter().filter_map(|cluster| cluster.narrowed(&names)).collect(),
+    })
 }
 
 #[derive(Deserialize)]
@@ -114,9 +125,12 @@ struct DecisionsQuery {
     rollout: Option<String>,
     /// The most decisions to answer, 1 to 1000.
     limit: Option<usize>,
+    /// Number of a decision of `rollout`: those before it.
+    before: Option<u64>,
 }
 
-/// The latest decisions of a rollout, or those of all, by time; read from the store, linearizable.
+/// The latest decisions of a rollout, or those of all, by time; read from the store, linearizable. Those of one rollout go on
+/// in the journal, page by page.
 async fn decisions(
     State(Shared { pictures, store, readers, .. }): State<Shared>,
     Query(query): Query<DecisionsQuery>,
@@ -124,11 +138,21 @@ async fn decisions(
     // Nobody closes it.
     let _turn = readers.acquire().await;
     let limit = query.limit.unwrap_or(DECISIONS.0).clamp(1, DECISIONS.1);
-    let prefix = match &query.rollout {
-        None => keys::DECISIONS.to_owned(),
-        Some(name) => keys::decisions_of(&uid_of(&pictures, name)?),
-    };
+    let uid = query.rollout.as_ref().map(|name| uid_of(&pictures, name)).transpose()?;
+    if uid.is_none() && query.before.is_some() {
+        return Err((
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "before: each rollout numbers its own decisions, so name one".to_owned(),
+        ));
+    }
+    let prefix = uid.as_deref().map_or_else(|| keys::DECISIONS.to_owned(), keys::decisions_of);
     let mut records = past::recent_decisions(&store, &prefix, PAGE).await.map_err(unread)?;
+    let before = query.before.unwrap_or(u64::MAX);
+    let oldest = records.first().map(|record| (record.run, record.number.min(before)));
+    records.retain(|record| record.number < before);
+    if let Some((uid, oldest)) = uid.zip(oldest).filter(|_| records.len() < limit) {
+        records.extend(past::older_decisions(&store, &uid, oldest, limit - records.len()).await.map_err(unread)?);
+    }
     records.sort_by_key(|record| (record.at, record.number));
     Ok(Json(records.split_off(records.len().saturating_sub(limit))))
 }

@@ -78,7 +78,8 @@ async fn review(
     let allowed = [("resourceAttributes", "resource"), ("nonResourceAttributes", "path")]
         .into_iter()
         .any(|(sort, field)| review["spec"][sort]["verb"] == verb && review["spec"][sort][field] == object);
-    review["status"] = json!({"allowed": allowed, "userInfo": {"username": user}});
+    review["status"] = json!({"allowed": allowed, "userInfo": {"username": user},
+        "resourceRules": [], "nonResourceRules": [], "incomplete": false});
     (StatusCode::CREATED, Json(review))
 }
 

@@ -59,6 +59,46 @@ fn a_run_is_kept_by_the_decision_that_ends_it_and_by_no_other() {
     assert_eq!(abandoned(&over).unwrap(), None);
 }
 
+#[test]
+fn the_run_of_a_deleted_rollout_has_an_end() {
+    let mut state = after("checkout", "u", 1);
+    (state.history.runs[0].outcome, state.history.runs[0].finished_at) = (None, None);
+    let Some(Op::Put { value, .. }) = abandoned(&state).unwrap() else { panic!("nothing is kept") };
+    let [record]: [RunRecord; 1] = serde_json::from_slice(&value).unwrap();
+    assert_eq!((record.run.outcome, record.run.finished_at.is_some()), (Some(RunOutcome::Abandoned), true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_decisions_are_told_across_runs_page_by_page() {
+    let replica = Replica::open().await;
+    for (run, number) in [(0, 1), (1, 2), (1, 3), (3, 4), (3, 5)] {
+        let record = DecisionRecord { number, run, at: clock::now_millis(), ..DecisionRecord::default() };
+        replica.write(vec![decided("u", &record).unwrap()]).await;
+    }
+    for (before, expected) in [(6, &[5, 4][..]), (5, &[4, 3]), (2, &[1]), (1, &[])] {
+        let found = older_decisions(&replica.store, "u", (3, before), 2).await.unwrap();
+        assert_eq!(found.iter().map(|record| record.number).collect::<Vec<_>>(), expected);
+    }
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_round_that_failed_outlives_the_details_and_is_in_the_longest_curve() {
+    let (replica, began) = (Replica::open().await, clock::now_millis() - MINUTE);
+    end(&replica, "checkout", "u", (0, 1)).await;
+    let mut lasting = 0;
+    for at in began..began + 400 {
+        let metric = MetricRound { failed: u32::from(at == began + 2), ..MetricRound::default() };
+        let round = Round { at, step: 1, metrics: [("errors".to_owned(), metric)].into() };
+        let operations = measured("u", &round, &[sample(0, at)].into_iter().collect(), &[sample(0, at)]).unwrap();
+        lasting += operations.len() - 1;
+        replica.write(operations).await;
+    }
+    let rounds = story(&replica.pictures, &replica.store, "u", 1).await.unwrap().unwrap().rounds;
+    assert_eq!((lasting, rounds.len(), rounds.iter().filter(|round| round.has_failure()).count()), (1, 201, 1));
+    replica.close().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_tell_each_run_of_a_rollout_once_the_latest_first() {
     let replica = Replica::open().await;
@@ -67,11 +107,15 @@ async fn pages_tell_each_run_of_a_rollout_once_the_latest_first() {
         end(&replica, "checkout", "u", runs).await;
     }
     replica.put(RUNS.key(unsigned(clock::now_millis()), "checkout_u_x"), &"garbage").await;
-    let first = list(&replica.store, Some("checkout"), None, 2).await.unwrap();
+    let first = list(&replica.store, |name| name == "checkout", None, 2).await.unwrap();
     assert_eq!(numbers(&first), [5, 4, 3], "the runs of one decision stay together");
-    let rest = list(&replica.store, Some("checkout"), first.next.as_deref(), 10).await.unwrap();
+    assert!(
+        !first.next.as_deref().unwrap().contains("checkout-eu"),
+        "the cursor names a rollout that was not asked for"
+    );
+    let rest = list(&replica.store, |name| name == "checkout", first.next.as_deref(), 10).await.unwrap();
     assert_eq!((numbers(&rest), rest.next), (vec![2, 1], None));
-    assert_eq!(list(&replica.store, None, None, 100).await.unwrap().runs.len(), 10);
+    assert_eq!(list(&replica.store, |_| true, None, 100).await.unwrap().runs.len(), 10);
     replica.close().await;
 }
 

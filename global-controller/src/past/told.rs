@@ -1,9 +1,9 @@
 //! The past as it is told: from the journal, and where it isn't there yet from the store's other records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, PastLimits, Round, RunList, RunRecord, RunStory, time_from_millis};
-use federated_store::{Book, JournalPage, JournalRecord, Lifetime, PassedLimit, ReadError, Store};
+use federated_store::{Book, JournalPage, Lifetime, PassedLimit, ReadError, Store};
 use rollout_core::{Millis, PastRun, RolloutState};
 
 use super::{RUNS, curves_of, decisions_of, payload_lines};
@@ -13,6 +13,8 @@ use crate::records::read;
 
 /// Records that are looked through for one answer: a filter may pass over many.
 const LOOKED_THROUGH: usize = 50_000;
+/// Runs of one rollout whose decisions are looked for in one answer.
+const MAX_RUNS: usize = 5_000;
 /// Records of one page of the journal.
 const PAGE: usize = 1_000;
 /// Decisions that are read at once with what it takes to take them again, half a MiB each; and rounds, a tenth of that.
@@ -52,16 +54,15 @@ pub(crate) fn told_run(past: &PastRun) -> crds::PastRun {
     }
 }
 
-/// The runs that have ended, the latest first: of one rollout, or of all.
+/// The runs that have ended, the latest first, of the rollouts whose names are wanted. `next` names a wanted rollout only.
 pub(crate) async fn list(
     store: &Store,
-    rollout: Option<&str>,
+    is_wanted: impl Fn(&str) -> bool,
     before: Option<&str>,
     limit: usize,
 ) -> Result<RunList, ReadError> {
-    let mut list = RunList::default();
+    let (mut list, mut told_at) = (RunList::default(), None);
     let mut pages = Pages { before: before.and_then(cursor), ..Pages::of(store, RUNS, PAGE) };
-    let wanted = |record: &JournalRecord| rollout.is_none_or(|name| record.name.split('_').next() == Some(name));
     for _ in 0..LOOKED_THROUGH / PAGE {
         let Some(page) = pages.next().await? else { break };
         list.limits = limits(&page);
@@ -69,11 +70,19 @@ pub(crate) async fn list(
             if list.runs.len() >= limit {
                 return Ok(list);
             }
-            if wanted(record) {
+            let is_told = is_wanted(record.name.split('_').next().unwrap_or_default());
+            if is_told {
                 // The last that a decision ended comes first.
                 list.runs.extend(read::<Vec<RunRecord>>(&record.name, &record.value).into_iter().flatten().rev());
             }
-            list.next = Some(format!("{}/{}", record.at_millis, record.name));
+            // Without a name the next page begins with all records of this millisecond, none of which was told.
+            let has_told_of_this_time = told_at == Some(record.at_millis);
+            if is_told {
+                told_at = Some(record.at_millis);
+                list.next = Some(format!("{}/{}", record.at_millis, record.name));
+            } else if !has_told_of_this_time {
+                list.next = Some(format!("{}/", record.at_millis + 1));
+            }
         }
         if !page.more {
             list.next = None;
@@ -141,9 +150,27 @@ pub(crate) async fn story(
     Ok(Some(RunStory { record, trace_id, decisions, rounds: rounds(store, uid, number).await?, limits }))
 }
 
-/// The record of a run whose rollout no longer has it.
+/// The record of a run whose rollout no longer has it. A run ends by a decision of its own or of the next run, so the search
+/// begins at the last of these, however many runs of others came later.
 async fn find(store: &Store, uid: &str, number: i64) -> Result<Option<RunRecord>, ReadError> {
-    let mut pages = Pages::of(store, RUNS, PAGE);
+    for run in [number.saturating_add(1), number] {
+        let book = decisions_of(uid, run);
+        let page = store.journal(Book { lifetime: Lifetime::Lasting, name: &book }, None, 1).await?;
+        let Some(last) = page.records.first() else { continue };
+        if let Some(found) = find_before(store, uid, number, Some((last.at_millis + 1, String::new()))).await? {
+            return Ok(Some(found));
+        }
+    }
+    find_before(store, uid, number, None).await
+}
+
+async fn find_before(
+    store: &Store,
+    uid: &str,
+    number: i64,
+    before: Option<(u64, String)>,
+) -> Result<Option<RunRecord>, ReadError> {
+    let mut pages = Pages { before, ..Pages::of(store, RUNS, PAGE) };
     for _ in 0..LOOKED_THROUGH / PAGE {
         let Some(page) = pages.next().await? else { break };
         for record in page.records.iter().filter(|record| record.name.split('_').nth(1) == Some(uid)) {
@@ -154,6 +181,34 @@ async fn find(store: &Store, uid: &str, number: i64) -> Result<Option<RunRecord>
         }
     }
     Ok(None)
+}
+
+/// True while this replica lacks files of the journal, so that a run which it doesn't find may be known all the same.
+pub(crate) async fn is_incomplete(store: &Store) -> Result<bool, ReadError> {
+    Ok(store.journal(RUNS, None, 1).await?.missing_files > 0)
+}
+
+/// Up to `limit` decisions of a rollout that are in the journal, the latest first: those before the given one, in its run and
+/// in earlier runs.
+pub(crate) async fn older_decisions(
+    store: &Store,
+    uid: &str,
+    (run, number): (i64, u64),
+    limit: usize,
+) -> Result<Vec<DecisionRecord>, ReadError> {
+    let mut found = Vec::new();
+    for run in (0..=run).rev().take(MAX_RUNS) {
+        let book = decisions_of(uid, run);
+        let mut pages = Pages::of(store, Book { lifetime: Lifetime::Lasting, name: &book }, PAGE);
+        while found.len() < limit
+            && let Some(page) = pages.next().await?
+        {
+            let records = page.records.iter().filter_map(|record| read::<DecisionRecord>(&record.name, &record.value));
+            found.extend(records.filter(|record| record.number < number));
+        }
+    }
+    found.truncate(limit);
+    Ok(found)
 }
 
 /// The decisions that aren't in the journal yet, of one rollout or of all: so many keys are read at once.
@@ -218,9 +273,14 @@ async fn rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Round>, ReadEr
         }
     }
     let every = rounds.len().div_ceil(MAX_ROUNDS.1).max(1);
-    // The last one is always told.
+    // The last one is always told, and so are the latest that have failed: they are why somebody looks.
+    let failed: BTreeSet<Millis> =
+        rounds.values().rev().filter(|round| round.has_failure()).take(MAX_ROUNDS.1).map(|round| round.at).collect();
     let last = rounds.len().saturating_sub(1);
-    let told = rounds.into_values().enumerate().filter(|(place, _)| (last - place).is_multiple_of(every));
+    let told = rounds
+        .into_values()
+        .enumerate()
+        .filter(|(place, round)| (last - place).is_multiple_of(every) || failed.contains(&round.at));
     Ok(told.map(|(_, round)| round).collect())
 }
 

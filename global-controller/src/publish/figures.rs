@@ -49,6 +49,7 @@ pub(crate) struct Figures {
     runs: Durations<OutcomeLabels>,
     waves: Durations<OfRollout>,
     first_members: Durations<OfRollout>,
+    last_members: Durations<OfRollout>,
     gates: Family<VerdictLabels, Counter>,
 }
 
@@ -65,6 +66,8 @@ struct StatusFigures {
     started_at: Option<Millis>,
     /// True if a member was healthy at the revision in this run, or none will be.
     has_first: bool,
+    /// True if the last wave has arrived in this run, or never will.
+    has_last: bool,
     has_ended: bool,
     /// The time at which the step began; none if another leader saw that.
     step_since: Option<Millis>,
@@ -81,6 +84,7 @@ impl Default for Figures {
             runs: Family::new_with_constructor(durations),
             waves: Family::new_with_constructor(durations),
             first_members: Family::new_with_constructor(durations),
+            last_members: Family::new_with_constructor(durations),
             gates: Family::default(),
         }
     }
@@ -90,11 +94,13 @@ impl Figures {
     pub fn register(&self, registry: &mut Registry) {
         let help = "Time from the begin of a run to its end, by outcome";
         registry.register_with_unit("run_duration", help, Unit::Seconds, self.runs.clone());
-        let help = "Time from the begin of a step to the next one, with its pause";
+        let help = "Time from the begin of a step to the next one or to success, with its pause";
         registry.register_with_unit("wave_duration", help, Unit::Seconds, self.waves.clone());
         let help = "Time from the begin of a run to the first member that is healthy at the revision";
         registry.register_with_unit("first_member", help, Unit::Seconds, self.first_members.clone());
-        registry.register("gates", "Gates that have ended, by verdict", self.gates.clone());
+        let help = "Time from the begin of a run until no member of its last wave is on the way any more";
+        registry.register_with_unit("last_member", help, Unit::Seconds, self.last_members.clone());
+        registry.register("gates", "Verdicts of gates: one that holds and then passes has two", self.gates.clone());
         registry.register_collector(Box::new(self.clone()));
     }
 
@@ -114,6 +120,7 @@ impl Figures {
             new.step_since = new.started_at;
         } else {
             new.has_first |= old.has_first;
+            new.has_last |= old.has_last;
             new.step_since = if old.step == new.step { old.step_since } else { Some(now) };
             if let Some(since) = old.step_since.filter(|_| old.step != new.step) {
                 self.waves.get_or_create(&of()).observe(seconds(since));
@@ -123,7 +130,13 @@ impl Figures {
             if new.counts.healthy > 0 && (is_new || !old.has_first) {
                 self.first_members.get_or_create(&of()).observe(seconds(started));
             }
+            if new.has_arrived() && (is_new || !old.has_last) {
+                self.last_members.get_or_create(&of()).observe(seconds(started));
+            }
             if let Some(phase) = new.phase.filter(|_| new.has_ended && (is_new || !old.has_ended)) {
+                if let Some(since) = new.step_since.filter(|_| phase == Phase::Succeeded) {
+                    self.waves.get_or_create(&of()).observe(seconds(since));
+                }
                 let ended = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
                 self.runs.get_or_create(&ended).observe(seconds(started));
             }
@@ -143,6 +156,7 @@ impl Figures {
             let of = OfRollout { rollout: rollout.clone() };
             self.waves.remove(&of);
             self.first_members.remove(&of);
+            self.last_members.remove(&of);
             for phase in [Phase::Succeeded, Phase::RolledBack, Phase::Failed] {
                 self.runs.remove(&OutcomeLabels { rollout: rollout.clone(), outcome: phase.as_str() });
             }
@@ -165,7 +179,7 @@ impl Figures {
 impl StatusFigures {
     fn of(status: &ClusterScopeRolloutStatus) -> Self {
         let steps = status.step_summary.split_once('/').and_then(|(_, steps)| steps.parse().ok());
-        Self {
+        let figures = Self {
             phase: status.phase,
             counts: status.counts,
             run: status.run,
@@ -175,9 +189,16 @@ impl StatusFigures {
             verdict: status.gate.as_ref().and_then(|gate| gate.verdict),
             started_at: status.started_at.as_ref().map(millis_from_time),
             has_first: status.counts.healthy > 0 || status.finished_at.is_some(),
+            has_last: false,
             has_ended: status.finished_at.is_some(),
             step_since: None,
-        }
+        };
+        Self { has_last: figures.has_ended || figures.has_arrived(), ..figures }
+    }
+
+    /// True if the last wave has arrived: the run soaks, or has succeeded.
+    fn has_arrived(&self) -> bool {
+        i64::from(self.step) == self.steps && matches!(self.phase, Some(Phase::Verifying | Phase::Succeeded))
     }
 
     /// The members by state: together they are all that are planned.
@@ -279,6 +300,12 @@ mod tests {
                                "counts": {"total": 2, "healthy": 1, "inFlux": 1}})),
             ),
             (
+                100,
+                status(
+                    &json!({"step": 2, "stepSummary": "2/2", "phase": "Verifying", "gate": {"verdict": "Pass", "message": ""}, "counts": {"total": 2, "healthy": 2}}),
+                ),
+            ),
+            (
                 120,
                 status(
                     &json!({"step": 2, "stepSummary": "2/2", "phase": "Succeeded", "finishedAt": "2026-01-01T00:02:00Z",
@@ -300,7 +327,9 @@ mod tests {
             r#"clusterrollout_run_duration_seconds_sum{rollout="checkout",outcome="Succeeded"} 120.0"#,
             r#"clusterrollout_run_duration_seconds_count{rollout="checkout",outcome="Succeeded"} 1"#,
             r#"clusterrollout_first_member_seconds_sum{rollout="checkout"} 20.0"#,
-            r#"clusterrollout_wave_duration_seconds_sum{rollout="checkout"} 90.0"#,
+            r#"clusterrollout_wave_duration_seconds_sum{rollout="checkout"} 120.0"#,
+            r#"clusterrollout_wave_duration_seconds_count{rollout="checkout"} 2"#,
+            r#"clusterrollout_last_member_seconds_sum{rollout="checkout"} 100.0"#,
             r#"clusterrollout_gates_total{rollout="checkout",verdict="Pass"} 1"#,
             r#"clusterrollout_phase{rollout="checkout",phase="Succeeded"} 1"#,
             r#"clusterrollout_members{rollout="checkout",state="healthy"} 2"#,

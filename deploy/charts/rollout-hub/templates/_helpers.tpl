@@ -28,6 +28,13 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 
+{{- /* The checksum of the configuration without what a controller takes up while it runs: any other change replaces the pods. */ -}}
+{{- define "hub.configChecksum" -}}
+{{- $map := include (print .Template.BasePath "/configmap.yaml") . | fromYaml -}}
+{{- $config := omit (index $map.data "config.yaml" | fromYaml) "gates" "prometheus" "alerts" -}}
+{{- set $config "store" (omit $config.store "replicas") | toJson | sha256sum -}}
+{{- end }}
+
 {{- /* Labels of pods that run beside the controller, by their name. */ -}}
 {{- define "hub.besideLabels" -}}
 app.kubernetes.io/name: {{ .name }}

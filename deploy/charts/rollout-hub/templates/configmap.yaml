@@ -15,7 +15,10 @@ data:
       member: {{ .Values.hubMember | default "hub" }}
     listen:
       agents: "0.0.0.0:{{ .Values.agents.port }}"
-      people: "{{ ternary "0.0.0.0" "127.0.0.1" .Values.people.exposed }}:{{ .Values.people.port }}"
+      people: "127.0.0.1:{{ .Values.people.port }}"
+      {{- if .Values.people.exposed }}
+      exposed: "0.0.0.0:{{ .Values.people.exposedPort }}"
+      {{- end }}
       operations: "0.0.0.0:{{ .Values.operations.port }}"
     {{- if .Values.tls.secretSuffix }}
     tls:

@@ -18,6 +18,27 @@ spec:
   - port: operations
     # The right to read figures is that of Prometheus' own account: deploy/README.md.
     bearerTokenFile: /var/run/secrets/kubernetes.io/serviceaccount/token
+{{- if $.Values.hosts.replicas }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: cluster-agent-hosted
+  namespace: {{ $.Values.namespace }}
+  labels:
+    {{- include "hub.labels" $ | nindent 4 }}
+    {{- with .labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  namespaceSelector:
+    matchNames: [rollout-members]
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: cluster-agent-hosted
+  podMetricsEndpoints:
+  - port: operations
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

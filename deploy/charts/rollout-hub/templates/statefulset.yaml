@@ -29,6 +29,7 @@ spec:
         {{- end }}
       annotations:
         kubectl.kubernetes.io/default-container: {{ $name }}
+        checksum/config: {{ include "hub.configChecksum" . | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -116,7 +117,7 @@ spec:
           containerPort: {{ .Values.agents.port }}
         {{- if .Values.people.exposed }}
         - name: people
-          containerPort: {{ .Values.people.port }}
+          containerPort: {{ .Values.people.exposedPort }}
         {{- end }}
         - name: operations
           containerPort: {{ .Values.operations.port }}

@@ -2,7 +2,8 @@
 
 use e2e::kubectl::Kubectl;
 
-/// The accounts of three people, in namespace people: Vera and Alba may look, Alba may approve, and Nemo may do nothing.
+/// The accounts of four people, in namespace people: Vera and Alba may look, Alba may act, Una may look at rollout "basket"
+/// alone, and Nemo may do nothing.
 pub const PEOPLE: &str = "apiVersion: v1
 kind: Namespace
 metadata: {name: people}
@@ -30,7 +31,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: approve}
 rules:
-- {apiGroups: [rollout.example.com], resources: [namespaces], resourceNames: [shop], verbs: [approve]}
+- {apiGroups: [rollout.example.com], resources: [namespaces], resourceNames: [shop], verbs: [approve, abort, retry]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -45,6 +46,23 @@ kind: ClusterRoleBinding
 metadata: {name: approve}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: approve}
 subjects: [{kind: ServiceAccount, name: alba, namespace: people}]
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: una, namespace: people}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: basket}
+rules:
+- {apiGroups: [rollout.example.com], resources: [clusterscoperollouts], resourceNames: [basket], verbs: [get]}
+- {apiGroups: [rollout.example.com], resources: [clusterscoperollouts], resourceNames: [checkout], verbs: [watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: basket}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: basket}
+subjects: [{kind: ServiceAccount, name: una, namespace: people}]
 ";
 
 /// A token of one of them.

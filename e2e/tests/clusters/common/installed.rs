@@ -108,12 +108,13 @@ impl Installed {
         addresses.split_whitespace().map(str::to_owned).collect()
     }
 
-    /// Lets a member join, as the README says it.
-    pub async fn enroll(&self, member: &ControlPlane, more: &[&str]) {
+    /// Lets a member join, as the README says it; answers what the command printed.
+    pub async fn enroll(&self, member: &ControlPlane, more: &[&str]) -> String {
         let kubeconfig = member.kubeconfig().to_str().unwrap();
         let command = ["enroll", member.name(), "--member-kubeconfig", kubeconfig, "-l", "env=prod"];
         let said = self.plugin.ok(&[&command, more].concat()).await.unwrap();
         assert!(said.contains("the hub hears the agent"), "{said}");
+        said
     }
 
     /// Brings an image to both members, and waits until the rollout has succeeded.

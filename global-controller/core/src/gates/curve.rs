@@ -37,6 +37,9 @@ pub fn round_of(taken: &[AnsweredAsk<'_>]) -> Option<Round> {
         *count += 1;
         let Some((value, control)) = value(one, sample) else { continue };
         measured.control = control;
+        if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &one.ask.metric.rule) {
+            measured.at_least = Some(control - max_drop.share());
+        }
         let member = key.member.clone().unwrap_or_default();
         values.entry(&one.ask.metric.name).or_default().push((member, value, sample.verdict));
     }
@@ -45,7 +48,10 @@ pub fn round_of(taken: &[AnsweredAsk<'_>]) -> Option<Round> {
         values.sort_by(|(_, one, _), (_, other, _)| one.total_cmp(other));
         let at = |place: usize| values.get(place).map_or(0.0, |(_, value, _)| *value);
         measured.spread = Some([at(0), at(values.len() / 2), at(values.len() - 1)]);
-        // Those that failed first, then the lowest: sorting keeps the order of equals.
+        if measured.at_least.is_none() && measured.at_most.is_some() {
+            values.reverse();
+        }
+        // Those that failed first, then those next to the limit: sorting keeps the order of equals.
         values.sort_by_key(|(_, _, verdict)| *verdict != Verdict::Fail);
         let named = values.into_iter().filter(|(member, ..)| !member.is_empty()).take(MAX_MEMBERS);
         measured.members = named.map(|(member, value, _)| (member, value)).collect();
@@ -136,8 +142,8 @@ mod tests {
         assert_eq!((errors.at_least, errors.at_most, errors.is_share), (None, Some(0.25), false));
         assert_eq!(errors.spread, Some([0.0, 0.15, 0.298]));
         assert_eq!(errors.members.len(), 100);
-        assert!(errors.members.contains_key("m149") && errors.members.contains_key("m000"));
-        assert!(!errors.members.contains_key("m100"), "neither failed nor among the lowest");
+        assert!(errors.members.contains_key("m149") && errors.members.contains_key("m050"));
+        assert!(!errors.members.contains_key("m049"), "neither failed nor next to the limit");
     }
 
     #[test]
