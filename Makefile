@@ -27,9 +27,10 @@ test-others: ## What CI has no time for: the newest Prometheus and Alertmanager,
 test-release: release ## A release, installed by the commands of deploy/README.md, up to a first rollout
 	IMAGES='$(CURDIR)/target/dist' $(CARGO) test --workspace --locked --test from_release -- --nocapture
 
-pictures: ## The dashboard's pictures in the docs, anew
-	@mkdir -p docs/images
-	PICTURES='$(CURDIR)/docs/images' $(CARGO) test --workspace --locked --test clusters -- dashboard past
+pictures: ## The dashboard's pictures in the docs, anew; target/pictures has each page in both themes and on a phone
+	@mkdir -p target/pictures
+	PICTURES='$(CURDIR)/target/pictures' $(CARGO) test --workspace --locked --test clusters -- dashboard past
+	cp target/pictures/dashboard.png target/pictures/run.png docs/images
 
 # "All targets" are those that plain `cargo test` runs, and the tests on clusters are none of them. Tools are built
 # with the features of the whole workspace, which the tests need anyway.
@@ -73,7 +74,8 @@ bench-store: ## The store and etcd side by side, to docs/bench/store.json, 15 mi
 
 bench-journal: ## What a year of history costs one replica: memory, disk, opening the oldest run; two minutes
 	$(CARGO) build --release --workspace --locked --example bench_journal
-	'$(TARGET)/release/examples/bench_journal'
+	@mkdir -p target/bench
+	TMPDIR='$(CURDIR)/target/bench' '$(TARGET)/release/examples/bench_journal'
 
 bench-decide: ## What a decision costs with 100, 1,000 and 10,000 members, a minute
 	$(CARGO) build --release --workspace --locked --example bench_decide

@@ -1,7 +1,8 @@
-//! Taking an assignment in: one function for both transports. Client required.
+//! The acceptance of an assignment: one function for webhook and stream. Does I/O.
 //!
-//! The mark, which is the highest fence seen for a workload, is stored first. The assignment is then written on condition
-//! that it is unchanged since it was read. So any crash and any order of deliveries leave the highest fence in force.
+//! A fence is the number that orders assignments, and the mark is the highest fence seen for a workload. The mark is
+//! stored first. The assignment is then written on condition that it is unchanged since it was read. So any crash and
+//! any order of deliveries leave the highest fence in force.
 
 pub mod fences;
 pub mod marks;
@@ -11,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::{
-    AGENT_MANAGER, Fence, Intent, Outcome, Report, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus,
+    AGENT_MANAGER, Fence, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    RolloutAssignmentStatus,
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -27,8 +29,8 @@ use crate::metrics::Metrics;
 use crate::retry;
 use crate::work::cache::Cache;
 
-/// Attempts to write the marks. Writers of the marks meet when the hub posts to several pods; each attempt lets one of
-/// them through.
+/// Attempts to write the marks. Writes conflict when the hub posts to several pods; each attempt lets one of them
+/// through.
 const ATTEMPTS: u32 = 6;
 /// The pause between attempts, at least and at most.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
@@ -60,7 +62,7 @@ impl Source {
 pub enum Acceptance {
     /// The assignment is durable in the local object: it was written, or was there already.
     Durable,
-    /// The assignment withdraws what is not there: there is nothing to do but to say so.
+    /// The assignment withdraws one that this member doesn't have: there is nothing to do but to say so.
     Gone(Box<Report>),
 }
 
@@ -89,7 +91,7 @@ pub enum Error {
     /// There is no room for another mark.
     #[error(transparent)]
     Full(#[from] marks::Full),
-    /// The local API server finds the object as such unfit. The mark has risen by then.
+    /// The local API server rejects the object as invalid. The mark is raised already.
     #[error("the member's API server refuses the assignment: {message}")]
     Refused {
         /// The API server's message.
@@ -151,8 +153,8 @@ impl Acceptor {
         Err(Error::Busy)
     }
 
-    /// Notes that a complete list of the hub was taken in: from now on the marks say what is new. `highest` is the
-    /// highest fence of the list, see [`Marks::sync`].
+    /// Notes that a complete list of the hub was taken in, so that the marks can be trusted to detect stale
+    /// assignments. `highest` is the highest fence of the list, see [`Marks::sync`].
     pub async fn confirm(&self, highest: Fence) -> Result<(), Error> {
         let _turn = self.turn.lock().await;
         for attempt in 0..ATTEMPTS {
@@ -173,9 +175,8 @@ impl Acceptor {
         Err(Error::Busy)
     }
 
-    /// All that this member was told, by a list from a quorum, and the highest fence that it has seen. An assignment
-    /// that somebody edited, or that the API server did not keep as it was sent, is left out: nobody knows what was
-    /// told.
+    /// All stored assignments, by a consistent read, and the highest fence that this member has seen. An assignment
+    /// that somebody edited, or that the API server did not keep as it was sent, is left out.
     pub async fn told(&self) -> Result<(Fence, Vec<RolloutAssignment>), Error> {
         let _turn = self.turn.lock().await;
         let marks = self.fences.read().await?.marks.unwrap_or_default();
@@ -224,7 +225,7 @@ impl Acceptor {
     }
 
     async fn raise(&self, loaded: StoredMarks, mut marks: Marks, assignment: &RolloutAssignment) -> Result<(), Error> {
-        // Without the list nobody knows which marks are tombstones.
+        // Until the local assignments are listed, nobody knows which marks belong to withdrawn ones.
         if marks.marks.len() >= marks::MAX_MARKS && !self.cache.is_listed() {
             return Err(Error::Full(marks::Full));
         }
@@ -266,14 +267,14 @@ fn not_written(error: cluster::Error) -> Error {
 
 /// The answer to a withdrawal of what is not there.
 fn gone(assignment: &RolloutAssignment) -> Report {
-    unstored_report(assignment, Outcome::Withdrawn, "there was no assignment any more", Timestamp::now())
+    unstored_report(assignment, ReportOutcome::Withdrawn, "there was no assignment any more", Timestamp::now())
 }
 
 /// A report that is not stored as a status in the member. Its sequence number is the time in milliseconds, which is above
 /// those of all earlier statuses and below those of all later ones: see [`Assignment::next_sequence`].
 pub(crate) fn unstored_report(
     assignment: &RolloutAssignment,
-    outcome: Outcome,
+    outcome: ReportOutcome,
     message: &str,
     now: Timestamp,
 ) -> Report {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crds::{
-    AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, ObjectRef, OnDeadline, Outcome, Previous,
+    AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, ObjectRef, OnDeadline, Previous, ReportOutcome,
     RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, VERSION, WorkloadKind,
 };
 use kube::ResourceExt;
@@ -139,7 +139,7 @@ impl Assignment {
     }
 
     /// The answer to this very assignment, if there is one.
-    pub fn answered(&self) -> Option<Outcome> {
+    pub fn answered(&self) -> Option<ReportOutcome> {
         self.status.as_ref().filter(|status| status.fence == self.spec.fence).map(|status| status.outcome)
     }
 
@@ -270,7 +270,11 @@ spec:
     }
 
     /// The object that is there after `spec` arrived first and was answered so, with the hash of what was applied.
-    pub(crate) fn answered(spec: &RolloutAssignmentSpec, outcome: Outcome, applied: Option<&str>) -> RolloutAssignment {
+    pub(crate) fn answered(
+        spec: &RolloutAssignmentSpec,
+        outcome: ReportOutcome,
+        applied: Option<&str>,
+    ) -> RolloutAssignment {
         let applied_hash = applied.map(ToOwned::to_owned);
         let status =
             RolloutAssignmentStatus { fence: spec.fence, sequence: 4, outcome, applied_hash, ..Default::default() };
@@ -314,7 +318,7 @@ mod tests {
 
     #[test]
     fn what_was_applied_counts_under_later_fences_of_the_same_revision() {
-        let first = answered(&assignment(5).spec, Outcome::Healthy, Some("hash"));
+        let first = answered(&assignment(5).spec, ReportOutcome::Healthy, Some("hash"));
         assert_eq!(Assignment::of(&first).applied_hash(), Some("hash"));
         let second = Assignment::of(&accepted(&assignment(6).spec, Some(&first)));
         assert_eq!(second.applied_hash(), Some("hash"));
@@ -324,7 +328,7 @@ mod tests {
 
     #[test]
     fn what_was_applied_never_counts_for_another_revision_or_rollout() {
-        let first = answered(&assignment(5).spec, Outcome::Healthy, Some("hash"));
+        let first = answered(&assignment(5).spec, ReportOutcome::Healthy, Some("hash"));
         let mut revision = assignment(6).spec;
         revision.revision.0 = "bbbb".to_owned();
         let mut rollout = assignment(6).spec;

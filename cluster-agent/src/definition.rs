@@ -1,5 +1,5 @@
 //! The definition of `RolloutAssignment` in this cluster. Each release brings its own, so an upgraded agent never runs on
-//! an older one, which would drop fields. Client required.
+//! an older one, which would drop fields. Does I/O.
 
 use std::time::Duration;
 

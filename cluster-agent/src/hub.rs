@@ -47,6 +47,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// True if the hub may have done what was asked, although it could not say so.
+    pub fn may_have_taken_effect(&self) -> bool {
+        match self {
+            Self::Unreachable { source, .. } => !source.is_connect(),
+            Self::Answer { .. } => !self.is_refusal(),
+            Self::None => false,
+        }
+    }
+
     /// True if the hub refuses this as such: the same again is of no use.
     pub fn is_refusal(&self) -> bool {
         match self {

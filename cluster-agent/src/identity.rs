@@ -177,7 +177,10 @@ impl Keeper {
                 let Err(refusal) = self.enrol(issuer, kept, token).await else { return Ok(()) };
                 // A token that came too late, or an old one that Git has put back, must not let the certificate run out.
                 let kept = CertificateSecret::read(secrets).await?;
-                if kept.step(None, SystemTime::now()) == Step::Renew
+                // An enrolment that the hub may have taken needs the next key for another attempt, and a renewal uses that up.
+                let is_undecided = matches!(&refusal, Error::Hub(error) if error.may_have_taken_effect());
+                if !is_undecided
+                    && kept.step(None, SystemTime::now()) == Step::Renew
                     && let Err(error) = self.renew(issuer, kept).await
                 {
                     tracing::debug!(error = with_causes(&error), "the certificate is not renewed either");

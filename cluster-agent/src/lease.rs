@@ -1,5 +1,5 @@
 //! The Lease `cluster-agent`: of all pods in the member, only its holder acts, reports and introduces itself.
-//! Client required.
+//! Does I/O.
 
 pub mod decision;
 

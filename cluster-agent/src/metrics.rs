@@ -20,7 +20,7 @@ struct ReconcileLabels {
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Outcome {
+struct OutcomeLabels {
     result: &'static str,
 }
 
@@ -34,10 +34,10 @@ struct AcceptLabels {
 pub struct Metrics {
     registry: Registry,
     reconciles: Family<ReconcileLabels, Histogram, fn() -> Histogram>,
-    applies: Family<Outcome, Counter>,
-    reports: Family<Outcome, Counter>,
+    applies: Family<OutcomeLabels, Counter>,
+    reports: Family<OutcomeLabels, Counter>,
     accepted: Family<AcceptLabels, Counter>,
-    inquiries: Family<Outcome, Counter>,
+    inquiries: Family<OutcomeLabels, Counter>,
     /// Streams of assignments that are open: one, and in a host one for each member.
     pub stream_connected: Gauge,
     /// Leases that this process holds: one, and in a host one for each member.
@@ -127,12 +127,12 @@ impl Metrics {
 
     /// Notes a write to a workload: "applied", "repaired", "conflict", "refused", "failed".
     pub fn applied(&self, result: &'static str) {
-        self.applies.get_or_create(&Outcome { result }).inc();
+        self.applies.get_or_create(&OutcomeLabels { result }).inc();
     }
 
     /// Notes reports: "sent", "failed", "refused", "dropped".
     pub fn report(&self, result: &'static str, count: usize) {
-        self.reports.get_or_create(&Outcome { result }).inc_by(count as u64);
+        self.reports.get_or_create(&OutcomeLabels { result }).inc_by(count as u64);
     }
 
     /// Notes an assignment that is durable here: from the "webhook", from the "list" at the start of a stream, or from
@@ -143,7 +143,7 @@ impl Metrics {
 
     /// Notes an inquiry whose answers were "sent", or not: "failed", "dropped".
     pub fn inquired(&self, result: &'static str) {
-        self.inquiries.get_or_create(&Outcome { result }).inc();
+        self.inquiries.get_or_create(&OutcomeLabels { result }).inc();
     }
 
     /// Watches the life of a certificate.

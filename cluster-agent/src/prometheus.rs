@@ -1,5 +1,5 @@
 //! The Prometheus beside the agent, which a hub often can't reach: the hub says what to ask, the agent asks it and
-//! tells what it said. What that means is not decided here. Client required.
+//! tells what it said. What that means is not decided here. Does I/O.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crds::{Finding, Inquiry, QueryResult};
 use futures::{StreamExt as _, stream};
-use prometheus_asker::{Answer, Failure, Health, Moments, Question, ask, with_causes};
+use prometheus_asker::{Failure, Health, Moments, PrometheusAnswer, Question, ask, with_causes};
 use reqwest::header::HeaderValue;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, Url};
@@ -130,7 +130,7 @@ impl Inquirer {
                 let question = Question { query, about };
                 let (reply, health) = ask(client, beside.url.as_str(), token, question, limit).await;
                 // One moment has one answer.
-                let answer = reply.at(about).pop().unwrap_or(Answer::Failed(Failure::Timeout));
+                let answer = reply.at(about).pop().unwrap_or(PrometheusAnswer::Failed(Failure::Timeout));
                 if health != Health::Well {
                     tracing::warn!(query, ?answer, "the Prometheus gave no answer");
                 }
@@ -187,14 +187,16 @@ async fn read(path: &PathBuf) -> Result<Vec<u8>, Error> {
 }
 
 /// The answer as the hub is told it: which labels a series has plays no part.
-fn found(answer: Answer) -> QueryResult {
+fn found(answer: PrometheusAnswer) -> QueryResult {
     match answer {
-        Answer::Vector(series) if series.len() > MAX_SERIES => {
+        PrometheusAnswer::Vector(series) if series.len() > MAX_SERIES => {
             QueryResult::Failed(format!("{} series, at most {MAX_SERIES}: aggregate the query", series.len()))
         }
-        Answer::Vector(series) => QueryResult::values(series.into_iter().map(|(_, value)| value)),
-        Answer::Scalar(value) => QueryResult::values([value]),
-        Answer::Failed(failure) => QueryResult::Failed(crds::shortened(&failure.to_string(), MAX_WORDS_CHARS)),
+        PrometheusAnswer::Vector(series) => QueryResult::values(series.into_iter().map(|(_, value)| value)),
+        PrometheusAnswer::Scalar(value) => QueryResult::values([value]),
+        PrometheusAnswer::Failed(failure) => {
+            QueryResult::Failed(crds::shortened(&failure.to_string(), MAX_WORDS_CHARS))
+        }
     }
 }
 
@@ -263,8 +265,11 @@ mod tests {
     fn more_series_than_the_hub_takes_are_no_answer() {
         let many = (0..=MAX_SERIES).map(|number| (Labels::from([("n".to_owned(), number.to_string())]), 1.0));
         assert!(
-            matches!(found(Answer::Vector(many.collect())), QueryResult::Failed(why) if why.starts_with("1001 series"))
+            matches!(found(PrometheusAnswer::Vector(many.collect())), QueryResult::Failed(why) if why.starts_with("1001 series"))
         );
-        assert_eq!(found(Answer::Failed(Failure::Timeout)), QueryResult::Failed("no answer in time".to_owned()));
+        assert_eq!(
+            found(PrometheusAnswer::Failed(Failure::Timeout)),
+            QueryResult::Failed("no answer in time".to_owned())
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! One look at one assignment: read what is there, decide, act, answer. Client required; what to do is decided in
+//! One look at one assignment: read what is there, decide, act, answer. Does I/O; what to do is decided in
 //! [`ladder`].
 
 pub mod apply;
@@ -23,7 +23,7 @@ pub mod workload;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crds::{AGENT_MANAGER, Intent, Outcome, Report, RolloutAssignment};
+use crds::{AGENT_MANAGER, Intent, Report, ReportOutcome, RolloutAssignment};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
@@ -33,7 +33,7 @@ use self::causes::Causes;
 use self::contention::Repairs;
 use self::deadline::Deadlines;
 use self::grounds::Grounds;
-use self::ladder::Answer;
+use self::ladder::Assessment;
 use self::manifests::kinds::Kinds;
 use self::manifests::rights::Rights;
 use self::manifests::store::Store;
@@ -176,7 +176,8 @@ impl Reconciler {
         let of = &known.spec.rollout;
         // Where nothing moves it is looked at all the same, for months; nobody wants that in the trace.
         let answered = known.status.as_ref().filter(|status| status.fence == known.spec.fence);
-        let moves = answered.is_none_or(|status| matches!(status.outcome, Outcome::Accepted | Outcome::Progressing));
+        let moves = answered
+            .is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing));
         let span = if moves { telemetry::span("apply", &of.uid, of.run) } else { telemetry::line(&of.uid, of.run) };
         let result = self.look_until_settled(rollout, &known).instrument(span.clone()).await;
         if let Err(error) = &result {
@@ -293,7 +294,8 @@ impl Reconciler {
             }
         }
         tracing::info!(rollout = name, fence = %assignment.spec.fence, "withdrew the assignment");
-        let answer = ladder::answer(assignment, None, Outcome::Withdrawn, "the assignment is withdrawn".to_owned());
+        let answer =
+            ladder::answer(assignment, None, ReportOutcome::Withdrawn, "the assignment is withdrawn".to_owned());
         if let Some(status) = status::next(assignment, answer, now()) {
             self.outbox.put(Report::new(&assignment.spec, status));
         }
@@ -305,7 +307,7 @@ impl Reconciler {
         &self,
         assignment: &Assignment,
         mut current: RolloutAssignment,
-        answer: Answer,
+        answer: Assessment,
     ) -> Result<Finish, Error> {
         let gives_up = answer.gives_up;
         let Some(status) = status::next(assignment, answer, now()) else { return self.repeat(assignment) };

@@ -228,7 +228,7 @@ pub struct RolloutAssignmentStatus {
     pub sequence: i64,
     /// The agent's answer.
     #[serde(default)]
-    pub outcome: Outcome,
+    pub outcome: ReportOutcome,
     /// Hash of the images that the agent last applied under this fence's rollout uid and revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
@@ -267,9 +267,9 @@ impl RolloutAssignmentStatus {
     /// True if somebody else has changed what was set, and the agent leaves that as it is.
     pub fn is_drift(&self) -> bool {
         match self.outcome {
-            Outcome::Drifted | Outcome::Contended => true,
+            ReportOutcome::Drifted | ReportOutcome::Contended => true,
             // It may also say so before anything was set.
-            Outcome::OwnedByGit => self.applied_hash.is_some(),
+            ReportOutcome::OwnedByGit => self.applied_hash.is_some(),
             _ => false,
         }
     }
@@ -288,7 +288,7 @@ pub struct Cause {
 
 /// The agent's answer to an assignment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-pub enum Outcome {
+pub enum ReportOutcome {
     /// The assignment is taken up, and there is nothing to say yet.
     #[default]
     Accepted,
@@ -325,7 +325,7 @@ pub enum Outcome {
     Contended,
 }
 
-impl Outcome {
+impl ReportOutcome {
     /// The outcome as it is written in the status.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -47,7 +47,7 @@ pub use analysis::{
     Percentage, PrometheusRef, SuccessRate, Watchdog,
 };
 pub use assignment::{
-    AssignedRollout, AssignedWorkload, Cause, Fence, Intent, Outcome, Previous, RolloutAssignment,
+    AssignedRollout, AssignedWorkload, Cause, Fence, Intent, Previous, ReportOutcome, RolloutAssignment,
     RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,
 };
 pub use crd::{

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use crds::{
-    AgentInfo, AssignmentEvent, ClusterScopeRollout, Fence, Finding, IntOrPercent, OnDrift, Outcome, Phase, Report,
-    Reports, RolloutAssignment, RolloutAssignmentStatus, WorkloadKind, images_hash, millis_from_time, time_from_millis,
+    AgentInfo, AssignmentEvent, ClusterScopeRollout, Fence, Finding, IntOrPercent, OnDrift, Phase, Report,
+    ReportOutcome, Reports, RolloutAssignment, RolloutAssignmentStatus, WorkloadKind, images_hash, millis_from_time,
+    time_from_millis,
 };
 
 const FRAGMENT: &str = r#"
@@ -88,7 +89,7 @@ fn a_report_with_nothing_but_its_fence_is_accepted_and_says_nothing_yet() {
     let fence = Fence { epoch: 1, generation: 7 };
     assert_eq!(
         status,
-        RolloutAssignmentStatus { fence, outcome: Outcome::Accepted, ..RolloutAssignmentStatus::default() }
+        RolloutAssignmentStatus { fence, outcome: ReportOutcome::Accepted, ..RolloutAssignmentStatus::default() }
     );
 }
 
@@ -110,19 +111,19 @@ fn fences_are_ordered_by_epoch_and_then_by_generation() {
 fn words_in_code_are_those_in_the_objects() {
     let word = |value: serde_json::Value| value.as_str().unwrap().to_owned();
     let outcomes = [
-        Outcome::Accepted,
-        Outcome::Observed,
-        Outcome::Progressing,
-        Outcome::PodDeletionByOwner,
-        Outcome::Healthy,
-        Outcome::PreviousChanged,
-        Outcome::WorkloadMissing,
-        Outcome::Refused,
-        Outcome::Withdrawn,
-        Outcome::Reverted,
-        Outcome::Drifted,
-        Outcome::Contended,
-        Outcome::OwnedByGit,
+        ReportOutcome::Accepted,
+        ReportOutcome::Observed,
+        ReportOutcome::Progressing,
+        ReportOutcome::PodDeletionByOwner,
+        ReportOutcome::Healthy,
+        ReportOutcome::PreviousChanged,
+        ReportOutcome::WorkloadMissing,
+        ReportOutcome::Refused,
+        ReportOutcome::Withdrawn,
+        ReportOutcome::Reverted,
+        ReportOutcome::Drifted,
+        ReportOutcome::Contended,
+        ReportOutcome::OwnedByGit,
     ];
     for outcome in outcomes {
         assert_eq!(word(serde_json::to_value(outcome).unwrap()), outcome.as_str());

@@ -14,10 +14,10 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::harness::WatchedWorkload;
 use crate::lock;
 
-/// Asks the server to end the watch before the client's own deadline for a quiet connection; then it goes on.
+/// The server's timeout of a watch, shorter than the client's for an idle connection. The watch is then opened again.
 const WATCH_SECONDS: u32 = 15;
 
-/// A watch of one Deployment that misses no version of it. When it can't go on, its end says so.
+/// A watch of one Deployment that misses no version of it. If it breaks, `stop` returns the error.
 #[derive(Debug)]
 pub struct ImageWatch {
     seen: Arc<Mutex<Result<BTreeSet<String>>>>,
@@ -25,7 +25,7 @@ pub struct ImageWatch {
 }
 
 impl ImageWatch {
-    /// Sees the image of now, and from then on all.
+    /// Records the present image, and every later one.
     pub async fn start(client: Client, watched: WatchedWorkload<'_>) -> Result<Self> {
         let WatchedWorkload { kind, namespace, name, container } = watched;
         ensure!(kind == WorkloadKind::Deployment, "only a Deployment can be watched, not a {kind}");

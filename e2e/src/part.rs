@@ -44,7 +44,7 @@ pub enum Ready {
 #[derive(Debug)]
 pub struct Part {
     name: String,
-    /// Its command; none while a part that is a pod has no pod.
+    /// The part's command; none while a part that is a pod has no pod.
     launch: Mutex<Option<Launch>>,
     log: PathBuf,
     ready: Ready,

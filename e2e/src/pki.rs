@@ -36,7 +36,7 @@ pub struct Authority {
 pub struct Pair {
     /// The certificate.
     pub certificate: String,
-    /// Its private key (PKCS #8).
+    /// The pair's private key (PKCS #8).
     pub key: String,
 }
 

@@ -31,7 +31,7 @@ use tokio::task::JoinHandle;
 
 pub use options::Options;
 pub use socket::{Action, ask};
-pub use state::State;
+pub use state::PlaygroundState;
 pub use traffic::{EVERYBODY, Rule};
 
 use crate::alertmanager::{self, Alertmanager};
@@ -207,7 +207,7 @@ impl Playground {
     }
 
     /// The state as it stands in `state.json`.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> PlaygroundState {
         self.fleet.state()
     }
 

@@ -41,7 +41,7 @@ pub struct Setup<'a> {
     pub dir: &'a Path,
     /// Folder of its log.
     pub logs: &'a Path,
-    /// Its targets: pairs of job and `host:port`.
+    /// The server's targets: pairs of job and `host:port`.
     pub targets: &'a [(&'a str, String)],
     /// The protection of its listener, as YAML of its `--web.config.file`. Then nobody but who may ask can tell when it
     /// is ready.
@@ -95,7 +95,7 @@ impl Prometheus {
 async fn ask(url: &str, parameters: &[(&str, &str)]) -> Result<Vec<Series>> {
     let promql = parameters.first().map_or("", |(_, promql)| promql);
     let request = http_client(None)?.get(format!("{url}/api/v1/query")).query(parameters);
-    let answer: Answer = request.send().await?.json().await.context("Prometheus answered with no JSON")?;
+    let answer: ApiAnswer = request.send().await?.json().await.context("Prometheus answered with no JSON")?;
     let data = answer.data.with_context(|| format!("no answer to {promql}: {}", answer.error.unwrap_or_default()))?;
     ensure!(data.kind == "vector", "{promql} yields a {}, not a vector", data.kind);
     let found: Vec<VectorElement> = serde_json::from_value(data.result).context("a vector that can't be read")?;
@@ -118,7 +118,7 @@ fn configuration(targets: &[(&str, String)]) -> Result<String> {
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct ApiAnswer {
     data: Option<Data>,
     error: Option<String>,
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use e2e::harness::TestFolder;
 use e2e::process::processor_seconds;
 use global_controller::SourceConfig;
-use global_controller::measure::{Answer, Figures, Moments, Sources, WantedQuery, answers};
+use global_controller::measure::{Figures, Moments, PrometheusAnswer, Sources, WantedQuery, answers};
 use global_controller::remote::Secrets;
 use rollout_core::{About, MEMBER_MARK, Query};
 
@@ -93,7 +93,7 @@ async fn measure((sources, figures): &(Sources, Figures), members: usize, togeth
         let wanted: Vec<WantedQuery<'_>> =
             queries.iter().map(|query| WantedQuery { source: "central", query, about: Moments::At(at) }).collect();
         for answer in answers(sources, &wanted).await.into_iter().flatten() {
-            assert!(matches!(answer, Answer::Vector(_)), "{answer:?}");
+            assert!(matches!(answer, PrometheusAnswer::Vector(_)), "{answer:?}");
         }
     }
     let rounds = f64::from(ROUNDS);

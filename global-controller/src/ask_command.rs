@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::config::{Credentials, SourceConfig};
-use crate::measure::{Answer, Figures, Labels, Sources};
+use crate::measure::{Figures, Labels, PrometheusAnswer, Sources};
 use crate::remote::Secrets;
 use crate::serve::hub_client;
 use crate::store_command::{CONFIG, ID, read_config};
@@ -44,10 +44,14 @@ pub async fn run(arguments: Arguments) -> Result<()> {
     };
     let sources = Sources::new(std::slice::from_ref(source), secrets, Figures::default());
     match sources.ask(&source.name, &query, clock::now_millis(), Instant::now() + DEADLINE).await {
-        Answer::Failed(failure) => bail!("source '{}' gave no answer: {failure}", source.name),
-        Answer::Scalar(value) => println!("{value}"),
-        Answer::Vector(series) if series.is_empty() => eprintln!("no series"),
-        Answer::Vector(series) => series.iter().for_each(|(labels, value)| println!("{} {value}", shown(labels))),
+        PrometheusAnswer::Failed(failure) => bail!("source '{}' gave no answer: {failure}", source.name),
+        PrometheusAnswer::Scalar(value) => println!("{value}"),
+        PrometheusAnswer::Vector(series) if series.is_empty() => eprintln!("no series"),
+        PrometheusAnswer::Vector(series) => {
+            for (labels, value) in &series {
+                println!("{} {value}", shown(labels));
+            }
+        }
     }
     Ok(())
 }

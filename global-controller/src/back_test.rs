@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crds::{BackTest, BackTestExample, BackTestedGate, Verdict, time_from_millis};
-use rollout_core::{Answer, Ask, Measurement, Millis, Rehearsal, Sample, SampleKey, Samples};
+use rollout_core::{Ask, Measurement, Millis, QueryAnswer, Rehearsal, Sample, SampleKey, Samples};
 
 use crate::measure::{Moments, Sources, WantedQuery, answers, plain, too_far_back, wanted};
 
@@ -30,7 +30,7 @@ struct Beginnings {
 
 /// Answers of one gate: of a series, so many milliseconds after the beginning, to each query, for each pause; or why it
 /// was not asked about.
-type Kept = BTreeMap<(Millis, SampleKey), Result<Vec<Vec<Answer>>, String>>;
+type GateAnswers = BTreeMap<(Millis, SampleKey), Result<Vec<Vec<QueryAnswer>>, String>>;
 
 /// Takes the gates, by the number of their step, over the seconds before `now`.
 pub(crate) async fn run(sources: &Sources, gates: Vec<(usize, Rehearsal)>, seconds: i64, now: Millis) -> BackTest {
@@ -72,7 +72,7 @@ impl Beginnings {
 }
 
 /// All that the pauses want to know, one moment after their beginning after the other.
-async fn ask(sources: &Sources, gate: &Rehearsal, begin: Beginnings) -> Kept {
+async fn ask(sources: &Sources, gate: &Rehearsal, begin: Beginnings) -> GateAnswers {
     let mut by_moment: BTreeMap<Millis, Vec<Ask>> = BTreeMap::new();
     for ask in gate.asks(begin.first) {
         by_moment.entry(ask.at).or_default().push(ask);
@@ -81,7 +81,7 @@ async fn ask(sources: &Sources, gate: &Rehearsal, begin: Beginnings) -> Kept {
         let fit = too_far_back(&ask).map_or(Ok(()), Err);
         (ask, fit)
     };
-    let mut kept = Kept::new();
+    let mut kept = GateAnswers::new();
     for (at, asks) in by_moment {
         let about = Moments::Each { first: at, step: begin.step, count: begin.count };
         let asks: Vec<(Ask, Result<(), String>)> = asks.into_iter().map(judged).collect();
@@ -98,7 +98,7 @@ async fn ask(sources: &Sources, gate: &Rehearsal, begin: Beginnings) -> Kept {
 }
 
 /// Takes all pauses on these answers.
-fn take(step: usize, gate: &Rehearsal, begin: Beginnings, kept: &Kept) -> BackTestedGate {
+fn take(step: usize, gate: &Rehearsal, begin: Beginnings, kept: &GateAnswers) -> BackTestedGate {
     let mut tested = BackTestedGate {
         step,
         members: gate.members().1,
@@ -131,11 +131,16 @@ fn take(step: usize, gate: &Rehearsal, begin: Beginnings, kept: &Kept) -> BackTe
     tested
 }
 
-fn measured(ask: &Ask, before: &Samples, (after, pause): (Millis, usize), kept: &Kept) -> Vec<(SampleKey, Sample)> {
+fn measured(
+    ask: &Ask,
+    before: &Samples,
+    (after, pause): (Millis, usize),
+    kept: &GateAnswers,
+) -> Vec<(SampleKey, Sample)> {
     match kept.get(&(after, ask.key.clone())) {
         Some(Err(unfit)) => ask.measured(before, &Measurement::inconclusive(unfit)),
         Some(Ok(said)) => {
-            let answers: Vec<Answer> = said.iter().filter_map(|each| each.get(pause).cloned()).collect();
+            let answers: Vec<QueryAnswer> = said.iter().filter_map(|each| each.get(pause).cloned()).collect();
             ask.answered(before, &answers)
         }
         None => ask.answered(before, &[]),

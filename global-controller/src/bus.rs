@@ -15,7 +15,7 @@ const CAPACITY: usize = 4096;
 
 /// Something changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum Notice {
     /// A rollout: its object on the hub, its records, its members' assignments or reports.
     Rollout {
         /// The rollout's `metadata.uid`.
@@ -54,14 +54,14 @@ pub(crate) enum Change {
 
 /// The sending side of the bus.
 #[derive(Clone, Debug)]
-pub(crate) struct Bus(broadcast::Sender<Change>);
+pub(crate) struct Bus(broadcast::Sender<Notice>);
 
 impl Bus {
     pub fn new() -> Self {
         Self(broadcast::Sender::new(CAPACITY))
     }
 
-    pub fn send(&self, change: Change) {
+    pub fn send(&self, change: Notice) {
         // An error says that nobody listens.
         let _ = self.0.send(change);
     }
@@ -93,16 +93,16 @@ pub(crate) struct Dirty {
 }
 
 impl Dirty {
-    fn add(&mut self, change: Change) {
+    fn add(&mut self, change: Notice) {
         match change {
-            Change::Rollout { uid } => drop(self.rollouts.insert(uid)),
-            Change::Assignment { member, rollout } => drop(self.assignments.insert((member, rollout))),
-            Change::Member { name } => drop(self.members.insert(name)),
-            Change::Workloads { member } => drop(self.workloads.insert(member)),
-            Change::Claims { target } => drop(self.claims.insert(target)),
-            Change::Alerts => self.alerts = true,
-            Change::Leader => self.leader = true,
-            Change::Everything => self.everything = true,
+            Notice::Rollout { uid } => drop(self.rollouts.insert(uid)),
+            Notice::Assignment { member, rollout } => drop(self.assignments.insert((member, rollout))),
+            Notice::Member { name } => drop(self.members.insert(name)),
+            Notice::Workloads { member } => drop(self.workloads.insert(member)),
+            Notice::Claims { target } => drop(self.claims.insert(target)),
+            Notice::Alerts => self.alerts = true,
+            Notice::Leader => self.leader = true,
+            Notice::Everything => self.everything = true,
         }
     }
 
@@ -114,7 +114,7 @@ impl Dirty {
 /// The receiving side of the bus. It begins with everything being dirty.
 #[derive(Debug)]
 pub(crate) struct Subscription {
-    receiver: broadcast::Receiver<Change>,
+    receiver: broadcast::Receiver<Notice>,
     dirty: Dirty,
 }
 
@@ -150,7 +150,7 @@ impl Subscription {
         }
     }
 
-    fn take(&mut self, received: Result<Change, MissedNotices>) {
+    fn take(&mut self, received: Result<Notice, MissedNotices>) {
         match received {
             Ok(change) => self.dirty.add(change),
             Err(MissedNotices) => self.dirty.everything = true,
@@ -183,7 +183,7 @@ mod tests {
         let mut subscription = bus.subscribe();
         assert!(subscription.next(Duration::ZERO, None).await.everything, "at first everything is new");
         for number in 0..=CAPACITY {
-            bus.send(Change::Rollout { uid: number.to_string() });
+            bus.send(Notice::Rollout { uid: number.to_string() });
         }
         assert!(subscription.next(Duration::ZERO, None).await.everything);
     }
@@ -194,7 +194,7 @@ mod tests {
         let mut subscription = bus.subscribe();
         subscription.next(Duration::ZERO, None).await;
         for _ in 0..3 {
-            bus.send(Change::Rollout { uid: "a".to_owned() });
+            bus.send(Notice::Rollout { uid: "a".to_owned() });
         }
         let dirty = subscription.next(Duration::ZERO, None).await;
         assert_eq!(dirty.rollouts.len(), 1);

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crds::{Fence as AssignmentFence, Revision};
-use federated_store::{Fence, Store};
+use crds::{Fence, Revision};
+use federated_store::{Store, TermFence};
 use kube::ResourceExt as _;
 use rollout_core::replay::RecordedInputs;
 use rollout_core::{Decider, Decision, Inputs, Map, MemberFacts, Millis, News, is_recovering, lint_decision};
@@ -47,7 +47,7 @@ const LIST_PATIENCE: Duration = Duration::from_secs(5);
 const INCOMPLETE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Decides while this replica leads.
-pub(crate) async fn run(world: Arc<World>, keeper: EpochKeeper, fence: Fence, stop: CancellationToken) {
+pub(crate) async fn run(world: Arc<World>, keeper: EpochKeeper, fence: TermFence, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
         () = drive(&world, &keeper, fence) => {}
@@ -55,7 +55,7 @@ pub(crate) async fn run(world: Arc<World>, keeper: EpochKeeper, fence: Fence, st
     world.pictures.judging_since.store(0, Ordering::Relaxed);
 }
 
-async fn drive(world: &World, keeper: &EpochKeeper, fence: Fence) {
+async fn drive(world: &World, keeper: &EpochKeeper, fence: TermFence) {
     let mut changes = world.pictures.bus.subscribe();
     loop {
         let epoch = epoch::ensure(&world.pictures, &world.store, &world.metrics, keeper, fence).await;
@@ -107,7 +107,7 @@ enum StopReason {
 
 struct Driver<'a> {
     world: &'a World,
-    fence: Fence,
+    fence: TermFence,
     epoch: i64,
     /// The time at which to look at a rollout again, by uid.
     due: BTreeMap<String, Instant>,
@@ -126,7 +126,7 @@ struct LatestDecision {
 }
 
 impl<'a> Driver<'a> {
-    fn new(world: &'a World, fence: Fence, epoch: i64) -> Self {
+    fn new(world: &'a World, fence: TermFence, epoch: i64) -> Self {
         Self {
             world,
             fence,
@@ -225,13 +225,13 @@ impl<'a> Driver<'a> {
         let more = decision.more;
         let commit = Commit { world: self.world, fence: self.fence, epoch: self.epoch, uid };
         match commit.run(&mut before, &decision, &mut self.announcer).await {
-            Ok(commit::Outcome::Committed { revision }) => {
+            Ok(commit::CommitOutcome::Committed { revision }) => {
                 self.remember(before, &decision, revision);
                 // What was committed comes back as a change of the mirror and is looked at again then.
                 if more { Turn::Again } else { Turn::Done }
             }
-            Ok(commit::Outcome::Nothing) => Turn::Done,
-            Ok(commit::Outcome::Fenced) => Turn::Fenced,
+            Ok(commit::CommitOutcome::Nothing) => Turn::Done,
+            Ok(commit::CommitOutcome::Fenced) => Turn::Fenced,
             Err(error) => {
                 let span = telemetry::line(uid, decision.state.header.runs_started);
                 span.in_scope(|| {
@@ -258,7 +258,7 @@ impl<'a> Driver<'a> {
             self.world.metrics.decisions_not_replayable.inc();
         }
         let generation = i64::try_from(revision).unwrap_or(i64::MAX);
-        self.recorder.committed(recorded, decision, AssignmentFence { epoch: self.epoch, generation });
+        self.recorder.committed(recorded, decision, Fence { epoch: self.epoch, generation });
     }
 
     /// True if decisions about a rollout may be taken: it has our finalizer, is being deleted, or is gone from the hub
@@ -286,7 +286,7 @@ impl<'a> Driver<'a> {
             return None;
         }
         let revision = i64::try_from(self.world.pictures.mirror().revision).unwrap_or(i64::MAX);
-        let fence = AssignmentFence { epoch: self.epoch, generation: revision };
+        let fence = Fence { epoch: self.epoch, generation: revision };
         let told = format!("the status of rollout {}: {}", object.name_any(), loss.message());
         Some(Proof { fence, told, at: clock::now_millis() })
     }

@@ -14,7 +14,7 @@ use crds::MemberCluster;
 use tokio::time::Instant;
 
 #[cfg(test)]
-use crate::bus::Change;
+use crate::bus::Notice;
 use actions::Actions;
 
 pub(crate) use item::Item;
@@ -131,7 +131,7 @@ impl HubCache {
 impl HubCache {
     /// A test's cache: as it is when all lists were just read, with these rollouts in the place of others of their
     /// names.
-    pub fn fill(&mut self, rollouts: Vec<crds::ClusterScopeRollout>, members: &[String]) -> Vec<Change> {
+    pub fn fill(&mut self, rollouts: Vec<crds::ClusterScopeRollout>, members: &[String]) -> Vec<Notice> {
         let now = Instant::now();
         let heard = ContactTimes { listed: Some(now), at: Some(now) };
         (self.rollouts_heard, self.members_heard, self.actions_heard) = (heard, heard, heard);
@@ -141,21 +141,21 @@ impl HubCache {
         for rollout in rollouts {
             self.put(HubRollout::new(rollout));
         }
-        vec![Change::Everything]
+        vec![Notice::Everything]
     }
 
     /// A test's member that has nothing but its name.
-    pub fn add_member(&mut self, name: &str) -> Vec<Change> {
+    pub fn add_member(&mut self, name: &str) -> Vec<Notice> {
         self.put(MemberCluster::new(name, crds::MemberClusterSpec::default()))
     }
 
     /// A test's object, in the place of another of its name.
-    pub fn put(&mut self, object: impl cached::Cached) -> Vec<Change> {
+    pub fn put(&mut self, object: impl cached::Cached) -> Vec<Notice> {
         cached::Cached::put(self, object)
     }
 
     /// Takes a test's member away.
-    pub fn remove_member(&mut self, name: &str) -> Vec<Change> {
+    pub fn remove_member(&mut self, name: &str) -> Vec<Notice> {
         let gone = kube::api::ObjectMeta { name: Some(name.to_owned()), ..Default::default() };
         <MemberCluster as cached::Cached>::remove(self, &gone)
     }

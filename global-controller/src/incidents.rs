@@ -16,8 +16,8 @@ use rollout_core::{Alert, AlertKind, ConditionFact, Millis, Severity, Summary};
 use tokio::sync::watch;
 
 use crate::clock;
+use crate::event_queue::Queue;
 use crate::metrics::{HubObject, Metrics};
-use crate::notices::Queue;
 use crate::pictures::Pictures;
 
 /// Name of the alert, and reason of the Event.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use federated_store::Fence;
+use federated_store::TermFence;
 use kube::Client;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::bus::Change;
+use crate::bus::Notice;
 use crate::driver::EpochKeeper;
 use crate::remote::Secrets;
 use crate::world::World;
@@ -35,7 +35,7 @@ pub(crate) async fn run(world: Arc<World>, tools: Tools, stop: CancellationToken
     let mut leadership = world.store.leadership();
     loop {
         let view = leadership.borrow_and_update().clone();
-        world.pictures.bus.send(Change::Leader);
+        world.pictures.bus.send(Notice::Leader);
         let term = CancellationToken::new();
         let mut tasks = JoinSet::new();
         if let Some(fence) = view.fence {
@@ -71,13 +71,13 @@ pub(crate) async fn run(world: Arc<World>, tools: Tools, stop: CancellationToken
 }
 
 /// Waits until the fence is another; a mere change of what is known of the leader is told and otherwise ignored.
-async fn changed(leadership: &mut tokio::sync::watch::Receiver<federated_store::Leadership>, fence: Option<Fence>) {
+async fn changed(leadership: &mut tokio::sync::watch::Receiver<federated_store::Leadership>, fence: Option<TermFence>) {
     let before = leadership.borrow().clone();
     // The sender lives as long as the store's handle, which the world holds.
     let _ = leadership.wait_for(|view| view.fence != fence || (fence.is_none() && *view != before)).await;
 }
 
-fn start(tasks: &mut JoinSet<()>, world: &Arc<World>, tools: &Tools, fence: Fence, term: &CancellationToken) {
+fn start(tasks: &mut JoinSet<()>, world: &Arc<World>, tools: &Tools, fence: TermFence, term: &CancellationToken) {
     let World { pictures, store, metrics, .. } = world.as_ref();
     tasks.spawn(presence::judge(Arc::clone(pictures), store.clone(), fence, term.clone()));
     tasks.spawn(driver::run(Arc::clone(world), tools.epoch.clone(), fence, term.clone()));

@@ -43,9 +43,9 @@ async fn a_term_begins_with_fresh_lists_and_ends_in_order_although_the_hub_hangs
 
 #[tokio::test]
 async fn a_term_ends_when_leadership_was_lost_and_won_again_unseen() {
-    let view = |term| federated_store::Leadership { leader: None, url: None, term, fence: Some(Fence(term)) };
+    let view = |term| federated_store::Leadership { leader: None, url: None, term, fence: Some(TermFence(term)) };
     let (sender, mut leadership) = tokio::sync::watch::channel(view(1));
-    let mut ended = std::pin::pin!(changed(&mut leadership, Some(Fence(1))));
+    let mut ended = std::pin::pin!(changed(&mut leadership, Some(TermFence(1))));
     assert!(ended.as_mut().now_or_never().is_none());
     sender.send_modify(|view| view.url = Some("https://c".to_owned()));
     assert!(ended.as_mut().now_or_never().is_none(), "the term is the same");

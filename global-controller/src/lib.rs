@@ -26,6 +26,7 @@ mod consistency;
 pub mod decisions_command;
 mod definitions;
 mod driver;
+mod event_queue;
 #[cfg_attr(not(feature = "faults"), path = "fault/none.rs")]
 mod fault;
 mod http;
@@ -38,13 +39,14 @@ mod loss;
 pub mod measure;
 mod metrics;
 mod mirror;
-mod notices;
 mod past;
 mod pictures;
 mod presence;
 mod publish;
 mod quorum;
 mod records;
+#[cfg(test)]
+mod released_test;
 mod reload;
 pub mod remote;
 mod serve;

@@ -27,7 +27,7 @@ mod test_gate;
 
 pub use figures::Figures;
 pub(crate) use inquiries::Inquiries;
-pub use prometheus_asker::{Answer, Failure, Labels, Moments};
+pub use prometheus_asker::{Failure, Labels, Moments, PrometheusAnswer};
 pub use questions::{WantedQuery, answers};
 pub(crate) use rounds::{plain, run as measure, too_far_back, wanted};
 pub use sources::Sources;

@@ -6,7 +6,7 @@ mod follow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
-use federated_store::Change as StoreChange;
+use federated_store::KeyChange;
 use kube::api::ObjectMeta;
 use rollout_core::{HeardAlerts, Map, RolloutState, Samples};
 use serde::de::DeserializeOwned;
@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 pub(crate) use claims::ClaimIndex;
 pub(crate) use follow::{catch_up, follow};
 
-use crate::bus::Change;
+use crate::bus::Notice;
 use crate::keys::Key;
 use crate::records::{
     Ahead, EnrolmentRecord, HeaderRecord, HubRecord, PlanRecord, Proof, ReachRecord, RecoveryRecord, read,
@@ -226,26 +226,26 @@ impl Mirror {
     }
 
     /// Takes up a change of one key; answers who has to look.
-    pub fn apply(&mut self, change: &StoreChange, revision: u64) -> Vec<Change> {
-        let StoreChange { key, value } = change;
+    pub fn apply(&mut self, change: &KeyChange, revision: u64) -> Vec<Notice> {
+        let KeyChange { key, value } = change;
         let value = value.as_deref();
         match Key::parse(key) {
             Some(Key::Epoch) => {
                 self.epoch = value.and_then(|value| read(key, value));
-                vec![Change::Everything]
+                vec![Notice::Everything]
             }
             Some(Key::Recovery) => {
                 self.recovery = value.and_then(|value| read(key, value));
-                vec![Change::Everything]
+                vec![Notice::Everything]
             }
             Some(Key::WentBack) => {
                 self.proof = value.and_then(|value| read(key, value));
-                vec![Change::Everything]
+                vec![Notice::Everything]
             }
             Some(Key::Hub) => {
                 self.hub_revision = value.map(|_| revision);
                 self.hub = value.and_then(|value| read(key, value)).unwrap_or_default();
-                vec![Change::Everything]
+                vec![Notice::Everything]
             }
             Some(Key::Header { uid }) => self.apply_header(key, uid, value, revision),
             Some(Key::Plan { uid }) => {
@@ -293,12 +293,12 @@ impl Mirror {
             Some(Key::Ahead { member }) => {
                 set(&mut self.ahead, member, value.and_then(|value| read(key, value)));
                 // One more of them may be the one that makes it certain.
-                vec![Change::Everything]
+                vec![Notice::Everything]
             }
             Some(Key::Enrolment { member }) => {
                 set(&mut self.enrolments, member, value.and_then(|value| read(key, value)));
                 // Streams under an older certificate end.
-                vec![Change::Member { name: member.to_owned() }]
+                vec![Notice::Member { name: member.to_owned() }]
             }
             Some(Key::UploadedAssignment { member, rollout }) => {
                 self.apply_upload(member, rollout, value.and_then(|value| read(key, value)))
@@ -306,7 +306,7 @@ impl Mirror {
             Some(Key::Claim { member, target }) => {
                 let claim = value.and_then(|value| read(key, value));
                 self.claims.set(member, &target, claim, revision);
-                vec![Change::Claims { target }]
+                vec![Notice::Claims { target }]
             }
             Some(Key::Sample { uid, key: series }) => {
                 let sample = value.and_then(|value| read(key, value));
@@ -322,7 +322,7 @@ impl Mirror {
             }
             Some(Key::Alert { fingerprint }) => {
                 set_shared(&mut self.alerts, fingerprint, value.and_then(|value| read(key, value)));
-                vec![Change::Alerts]
+                vec![Notice::Alerts]
             }
             // Decisions are read from the store when a person asks; keys of a newer release are not ours.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
@@ -330,16 +330,16 @@ impl Mirror {
     }
 
     /// Takes up the figures that an agent gives of its cluster. The number of nodes concerns no rollout.
-    fn apply_info(&mut self, member: &str, info: Option<AgentInfo>) -> Vec<Change> {
+    fn apply_info(&mut self, member: &str, info: Option<AgentInfo>) -> Vec<Notice> {
         let without_nodes = |info: &AgentInfo| AgentInfo { nodes: 0, ready_nodes: 0, ..info.clone() };
         let before = self.members.get(member).and_then(|member| member.info.as_ref()).map(without_nodes);
         let is_same = before.is_some() && before == info.as_ref().map(without_nodes);
         let changes = self.apply_member(member, |stored| stored.info = info);
-        if is_same { vec![Change::Workloads { member: member.to_owned() }] } else { changes }
+        if is_same { vec![Notice::Workloads { member: member.to_owned() }] } else { changes }
     }
 
     /// The header comes first, in the store's order and in each transaction: the others have a place to go then.
-    fn apply_header(&mut self, key: &str, uid: &str, value: Option<&[u8]>, revision: u64) -> Vec<Change> {
+    fn apply_header(&mut self, key: &str, uid: &str, value: Option<&[u8]>, revision: u64) -> Vec<Notice> {
         let Some(value) = value else {
             self.rollouts.remove(uid);
             return rollout(uid);
@@ -360,13 +360,13 @@ impl Mirror {
         name: &str,
         spec: Option<RolloutAssignmentSpec>,
         revision: u64,
-    ) -> Vec<Change> {
+    ) -> Vec<Notice> {
         let before = remove(&mut self.assignments, member, name);
-        let mut changes = vec![Change::Assignment { member: member.to_owned(), rollout: name.to_owned() }];
+        let mut changes = vec![Notice::Assignment { member: member.to_owned(), rollout: name.to_owned() }];
         if let Some(before) = before {
             self.on_hub.remove(&(member.to_owned(), name.to_owned()));
             remove_shared(&mut self.assigned, &before.spec.rollout.uid, member);
-            changes.push(Change::Rollout { uid: before.spec.rollout.uid });
+            changes.push(Notice::Rollout { uid: before.spec.rollout.uid });
         }
         if let Some(mut spec) = spec {
             spec.fence.generation = i64::try_from(revision).unwrap_or(i64::MAX);
@@ -377,12 +377,12 @@ impl Mirror {
                 self.on_hub.insert((member.to_owned(), name.to_owned()));
             }
             insert(&mut self.assignments, member, name, assignment);
-            changes.push(Change::Rollout { uid });
+            changes.push(Notice::Rollout { uid });
         }
         changes
     }
 
-    fn apply_report(&mut self, member: &str, name: &str, report: Option<Report>, revision: u64) -> Vec<Change> {
+    fn apply_report(&mut self, member: &str, name: &str, report: Option<Report>, revision: u64) -> Vec<Notice> {
         let before = remove(&mut self.reports, member, name);
         let mut changes = Vec::new();
         if let Some(before) = before {
@@ -396,7 +396,7 @@ impl Mirror {
                     self.reported.remove(&before.uid);
                 }
             }
-            changes.push(Change::Rollout { uid: before.uid });
+            changes.push(Notice::Rollout { uid: before.uid });
         }
         if let Some(Report { rollout_uid: uid, status, .. }) = report {
             // What was removed before the first one is not known any more.
@@ -405,13 +405,13 @@ impl Mirror {
             reports.by_member.insert(member.to_owned(), status.clone());
             reports.by_revision.insert((revision, member.to_owned()));
             insert(&mut self.reports, member, name, StoredReport { uid: uid.clone(), status, revision });
-            changes.push(Change::Rollout { uid });
+            changes.push(Notice::Rollout { uid });
         }
-        changes.push(Change::Workloads { member: member.to_owned() });
+        changes.push(Notice::Workloads { member: member.to_owned() });
         changes
     }
 
-    fn apply_upload(&mut self, member: &str, name: &str, assignment: Option<RolloutAssignment>) -> Vec<Change> {
+    fn apply_upload(&mut self, member: &str, name: &str, assignment: Option<RolloutAssignment>) -> Vec<Notice> {
         let of_name = |assignments: &Map<RolloutAssignment>| {
             assignments.get(member).is_some_and(|assignment| assignment.spec.rollout.name == name)
         };
@@ -420,23 +420,23 @@ impl Mirror {
         let mut changes = Vec::new();
         for uid in before {
             remove_shared(&mut self.uploads, &uid, member);
-            changes.push(Change::Rollout { uid });
+            changes.push(Notice::Rollout { uid });
         }
         if let Some(assignment) = assignment {
             let uid = assignment.spec.rollout.uid.clone();
             self.uploads.entry(uid.clone()).or_default().insert(member.to_owned(), assignment);
-            changes.push(Change::Rollout { uid });
+            changes.push(Notice::Rollout { uid });
         }
         changes
     }
 
-    fn apply_member(&mut self, name: &str, set: impl FnOnce(&mut StoredMember)) -> Vec<Change> {
+    fn apply_member(&mut self, name: &str, set: impl FnOnce(&mut StoredMember)) -> Vec<Notice> {
         let stored = self.members.entry(name.to_owned()).or_default();
         set(stored);
         if *stored == StoredMember::default() {
             self.members.remove(name);
         }
-        vec![Change::Member { name: name.to_owned() }]
+        vec![Notice::Member { name: name.to_owned() }]
     }
 }
 
@@ -451,8 +451,8 @@ pub(crate) fn assignment(name: &str, spec: RolloutAssignmentSpec) -> RolloutAssi
     RolloutAssignment { metadata, spec, status: None }
 }
 
-fn rollout(uid: &str) -> Vec<Change> {
-    vec![Change::Rollout { uid: uid.to_owned() }]
+fn rollout(uid: &str) -> Vec<Notice> {
+    vec![Notice::Rollout { uid: uid.to_owned() }]
 }
 
 fn set<V>(map: &mut BTreeMap<String, V>, key: &str, value: Option<V>) {

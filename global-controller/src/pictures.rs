@@ -15,14 +15,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use arc_swap::ArcSwap;
 use crds::RolloutAssignment;
-use federated_store::Change as StoreChange;
+use federated_store::KeyChange;
 use mutual_tls::{Peer, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use look::Look;
 
-use crate::bus::{Bus, Change};
+use crate::bus::{Bus, Notice};
 use crate::config::Settings;
 use crate::hub::HubCache;
 use crate::incidents::Incidents;
@@ -82,7 +82,7 @@ impl Pictures {
 
     pub fn set_settings(&self, settings: Settings) {
         self.settings.store(Arc::new(settings));
-        self.bus.send(Change::Everything);
+        self.bus.send(Notice::Everything);
     }
 
     /// The hub's objects.
@@ -91,7 +91,7 @@ impl Pictures {
     }
 
     /// Changes the picture of the hub; `change` answers who has to look.
-    pub fn change_hub(&self, change: impl FnOnce(&mut HubCache) -> Vec<Change>) {
+    pub fn change_hub(&self, change: impl FnOnce(&mut HubCache) -> Vec<Notice>) {
         let mut hub = self.hub.write().unwrap_or_else(PoisonError::into_inner);
         self.announce(change(&mut hub));
     }
@@ -103,7 +103,7 @@ impl Pictures {
         self.change_hub(|hub| {
             hub.begin_term(now);
             self.presence().begin_term(now);
-            vec![Change::Everything]
+            vec![Notice::Everything]
         });
         self.relist.send_modify(|asked| *asked += 1);
     }
@@ -112,7 +112,7 @@ impl Pictures {
     pub fn end_term(&self) {
         let mut presence = self.presence();
         presence.end_term();
-        self.bus.send(Change::Everything);
+        self.bus.send(Notice::Everything);
     }
 
     /// The store's content. Held briefly: nothing waits while it is.
@@ -124,17 +124,17 @@ impl Pictures {
         self.change_mirror(|mirror| {
             *mirror = read;
             self.streams.wake_all();
-            vec![Change::Everything]
+            vec![Notice::Everything]
         });
     }
 
     /// Takes up one revision, whole.
-    pub fn apply_to_mirror(&self, changes: &[StoreChange], revision: u64) {
+    pub fn apply_to_mirror(&self, changes: &[KeyChange], revision: u64) {
         self.change_mirror(|mirror| {
-            let notices: Vec<Change> = changes.iter().flat_map(|change| mirror.apply(change, revision)).collect();
+            let notices: Vec<Notice> = changes.iter().flat_map(|change| mirror.apply(change, revision)).collect();
             mirror.revision = revision;
             for notice in &notices {
-                if matches!(notice, Change::Assignment { member, rollout } if mirror.is_on_hub(member, rollout)) {
+                if matches!(notice, Notice::Assignment { member, rollout } if mirror.is_on_hub(member, rollout)) {
                     self.streams.wake(&self.hub_member);
                 }
             }
@@ -164,7 +164,7 @@ impl Pictures {
         for (name, age_millis) in ages {
             let at = now.checked_sub(std::time::Duration::from_millis(age_millis));
             if at.is_some_and(|at| presence.hear(&name, at, now)) {
-                self.bus.send(Change::Member { name });
+                self.bus.send(Notice::Member { name });
             }
         }
     }
@@ -173,7 +173,7 @@ impl Pictures {
     pub fn hear_here(&self, member: &str) {
         let mut presence = self.presence();
         if presence.hear_here(member, Instant::now()) {
-            self.bus.send(Change::Member { name: member.to_owned() });
+            self.bus.send(Notice::Member { name: member.to_owned() });
         }
     }
 
@@ -182,7 +182,7 @@ impl Pictures {
         let mut presence = self.presence();
         let silent = presence.take_expired(now);
         for name in &silent {
-            self.bus.send(Change::Member { name: name.clone() });
+            self.bus.send(Notice::Member { name: name.clone() });
         }
         silent
     }
@@ -238,7 +238,7 @@ impl Pictures {
         uids
     }
 
-    fn change_mirror(&self, change: impl FnOnce(&mut Mirror) -> Vec<Change>) {
+    fn change_mirror(&self, change: impl FnOnce(&mut Mirror) -> Vec<Notice>) {
         let mut mirror = self.mirror.write().unwrap_or_else(PoisonError::into_inner);
         self.announce(change(&mut mirror));
         let (revision, recovery) = (mirror.revision, mirror.recovery);
@@ -247,10 +247,10 @@ impl Pictures {
         self.mirrored.send_replace(revision);
     }
 
-    fn announce(&self, notices: Vec<Change>) {
+    fn announce(&self, notices: Vec<Notice>) {
         for notice in notices {
             // The stream of a member that is gone, or was enrolled anew, ends.
-            if let Change::Assignment { member, .. } | Change::Member { name: member } = &notice {
+            if let Notice::Assignment { member, .. } | Notice::Member { name: member } = &notice {
                 self.streams.wake(member);
             }
             self.bus.send(notice);

@@ -134,13 +134,13 @@ pub(crate) struct HubRecord {
     pub accepted: u64,
     /// The finding that the hub was restored from an older backup, until a person accepts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rewound: Option<Rewound>,
+    pub rewound: Option<Rewind>,
 }
 
 /// The finding that the hub was restored from an older backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Rewound {
+pub(crate) struct Rewind {
     /// The time since which it is known that the hub was restored.
     pub since: Millis,
     /// The evidence, for people.

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::*;
-use crate::measure::{Answer, Failure};
+use crate::measure::{Failure, PrometheusAnswer};
 use crate::test_replica::Replica;
 
 fn config(data_dir: &str, more: &str) -> Config {
@@ -29,7 +29,8 @@ gates: {allowedPrometheusOrigins: ['http://127.0.0.1:2']}";
         assert!(changes.take_dirty().everything, "a rollout may wait for the source");
         for source in ["central", "http://127.0.0.1:2"] {
             let answer = replica.sources.ask(source, "up", 0, Instant::now()).await;
-            let is_refusal = matches!(answer, Answer::Failed(Failure::UnknownSource(_) | Failure::Misconfigured(_)));
+            let is_refusal =
+                matches!(answer, PrometheusAnswer::Failed(Failure::UnknownSource(_) | Failure::Misconfigured(_)));
             assert_eq!(is_refusal, refused, "{source}: {answer:?}");
         }
     }

@@ -26,7 +26,9 @@ use crate::metrics::ByListener;
 use crate::remote::Secrets;
 use crate::stateful_set::StatefulSet;
 use crate::world::World;
-use crate::{definitions, fault, http, hub, leader, mirror, notices, presence, publish, quorum, reload, skew, store};
+use crate::{
+    definitions, event_queue, fault, http, hub, leader, mirror, presence, publish, quorum, reload, skew, store,
+};
 
 /// Deadlines of requests to the hub that have none of their own.
 const HUB_CONNECT_DEADLINE: Duration = Duration::from_secs(5);
@@ -90,7 +92,7 @@ pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: Cancellat
     let opening = store::open(&config, client_of_replicas()?);
     let (store, raft) = TokioContext::new(opening, reserved.handle.clone()).await?;
     fault::arm(&store);
-    let (events, notices) = notices::queue();
+    let (events, queued) = event_queue::queue();
     let secrets = Secrets::of(client.clone(), &config.hub.namespace);
     let names = (config.id.clone(), config.hub.member.clone());
     let world = World::new(names, store.clone(), config.settings.clone(), secrets.clone(), events);
@@ -128,7 +130,7 @@ pub async fn serve(config: Config, config_path: PathBuf, told_to_stop: Cancellat
     tasks.spawn(until_stopped(quorum::run(store.leadership(), world.cut_off.clone()), stop.clone()));
     tasks.spawn(skew::run(Arc::clone(&world), replicas.clone(), stop.clone()));
     tasks.spawn(presence::forward(Arc::clone(&world), replicas, stop.clone()));
-    tasks.spawn(publish::events(world.id.clone(), client, notices, stop.clone()));
+    tasks.spawn(publish::events(world.id.clone(), client, queued, stop.clone()));
     tasks.spawn(Arc::clone(&board).run(stop.clone()));
     let failures = metrics.config_reload_failures.clone();
     tasks.spawn(reload::run(Arc::clone(pictures), Arc::clone(sources), failures, config_path, config, stop.clone()));

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use federated_store::{Embedded, ReplicaConfig, Store};
+use federated_store::{EmbeddedStore, ReplicaConfig, Store};
 use k8s_openapi::api::apps::v1 as apps;
 use kube::{Api, Client};
 use tokio::time::{Instant, sleep, timeout};
@@ -30,7 +30,7 @@ pub(crate) struct StatefulSet {
     api: Api<apps::StatefulSet>,
     name: String,
     own: ReplicaConfig,
-    store: Embedded,
+    store: EmbeddedStore,
 }
 
 impl StatefulSet {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use axum::{Extension, Router};
 use crds::ClusterScopeRollout;
-use federated_store::{Fence, Op, TxnOutcome};
+use federated_store::backup::Backup;
+use federated_store::{Op, TermFence, TxnOutcome, restore};
 use mutual_tls::{Peer, Role};
 use serde::Serialize;
 use serde_json::Value;
@@ -23,21 +24,21 @@ use crate::remote::Secrets;
 use crate::store::fixtures::leading;
 use crate::test_objects::{EPOCH, MEMBERS};
 use crate::world::World;
-use crate::{http, keys, mirror, notices, reload};
+use crate::{event_queue, http, keys, mirror, reload};
 
 /// The fence of a leader that was deposed and doesn't know it yet.
-pub(crate) const DEPOSED: Fence = Fence(0);
+pub(crate) const DEPOSED: TermFence = TermFence(0);
 
 /// A replica that leads, and runs no task but its mirror. It has all parts of its world.
 pub(crate) struct Replica {
     pub world: Arc<World>,
-    pub fence: Fence,
+    pub fence: TermFence,
     /// The budgets that all its routes for agents share.
     pub budgets: Arc<Budgets>,
     /// The token for tasks that a test starts; it fires when the replica is closed.
     pub stop: CancellationToken,
     /// The Events that wait for the hub.
-    queued: std::sync::Mutex<mpsc::Receiver<notices::Notice>>,
+    queued: std::sync::Mutex<mpsc::Receiver<event_queue::QueuedEvent>>,
     mirror: JoinSet<()>,
     folder: TempDir,
 }
@@ -53,12 +54,30 @@ impl Deref for Replica {
 impl Replica {
     /// A replica that reads neither its empty store nor the hub.
     pub async fn unread() -> Self {
+        Self::in_folder(tempfile::tempdir().unwrap()).await
+    }
+
+    /// A mirrored replica whose store is restored from a backup.
+    pub async fn restored(path: &std::path::Path) -> Self {
+        let (folder, backup) = (tempfile::tempdir().unwrap(), Backup::read(path).unwrap());
+        let request = restore::Request {
+            cluster: "test".to_owned(),
+            renamed_from: Some(backup.summary().cluster.clone()),
+            id: "c".to_owned(),
+            number: 1,
+            data_dir: folder.path().join("data"),
+            epoch: 1,
+        };
+        restore::prepare(&backup, &request).unwrap();
+        Self::in_folder(folder).await.with_mirror().await
+    }
+
+    async fn in_folder(folder: TempDir) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let folder = tempfile::tempdir().unwrap();
         let store = leading(folder.path()).await;
         let fence = store.leadership().borrow().fence.unwrap();
         let names = ("c".to_owned(), "hub".to_owned());
-        let (events, queued) = notices::queue();
+        let (events, queued) = event_queue::queue();
         let world = Arc::new(World::new(names, store, Settings::default(), Secrets::none(), events));
         Self {
             world,
@@ -73,11 +92,13 @@ impl Replica {
 
     /// A replica whose mirror follows its empty store, and that has not read the hub.
     pub async fn mirrored() -> Self {
-        let mut replica = Self::unread().await;
-        let following = mirror::follow(Arc::clone(&replica.pictures), replica.store.clone());
-        replica.mirror.spawn(following);
-        replica.catch_up().await;
-        replica
+        Self::unread().await.with_mirror().await
+    }
+
+    async fn with_mirror(mut self) -> Self {
+        self.mirror.spawn(mirror::follow(Arc::clone(&self.world.pictures), self.world.store.clone()));
+        self.catch_up().await;
+        self
     }
 
     /// A mirrored replica whose hub has the [`MEMBERS`] and no rollout.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crds::{Fence, GateMode, Outcome, RolloutAssignmentStatus, WorkloadObservation};
+use crds::{Fence, GateMode, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::replay::{RecordedInputs, digest};
 use rollout_core::{
     Claims, Decision, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, Reachability,
@@ -86,7 +86,7 @@ impl Story {
             let spec = &assignment.spec;
             let applies = spec.intent == crds::Intent::Apply;
             let images = if applies { spec.images().clone() } else { [("app".into(), "v1".into())].into() };
-            let outcome = if applies { Outcome::Healthy } else { Outcome::Observed };
+            let outcome = if applies { ReportOutcome::Healthy } else { ReportOutcome::Observed };
             let workload = WorkloadObservation { images, healthy: true, ..WorkloadObservation::default() };
             let status = RolloutAssignmentStatus {
                 fence: spec.fence,

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use federated_store::{Change, Op};
+use federated_store::{KeyChange, Op};
 use tokio::sync::watch;
 
 use crate::config::Settings;
+use crate::event_queue;
 use crate::incidents::Incidents;
 use crate::metrics::Metrics;
-use crate::notices;
 use crate::pictures::Pictures;
 
 /// Pictures of a replica that has read neither hub nor store. There is no store behind them.
 pub(crate) fn unread_pictures() -> Arc<Pictures> {
-    let incidents = Incidents::new(&Metrics::new(), notices::queue().0, watch::Sender::default().subscribe());
+    let incidents = Incidents::new(&Metrics::new(), event_queue::queue().0, watch::Sender::default().subscribe());
     Arc::new(Pictures::new("hub".to_owned(), Settings::default(), incidents))
 }
 
@@ -34,8 +34,8 @@ pub(crate) fn names(count: usize) -> Vec<String> {
 /// Lets the mirror show a transaction, as if a store had committed it.
 pub(crate) fn commit(pictures: &Pictures, then: Vec<Op>) {
     let changes = then.into_iter().map(|operation| match operation {
-        Op::Put { key, value } => Change { key, value: Some(value) },
-        Op::Delete { key } => Change { key, value: None },
+        Op::Put { key, value } => KeyChange { key, value: Some(value) },
+        Op::Delete { key } => KeyChange { key, value: None },
     });
     let revision = pictures.mirror().revision + 1;
     pictures.apply_to_mirror(&changes.collect::<Vec<_>>(), revision);

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use crate::act::objects::Payloads;
 use crate::clock;
 use crate::config::Settings;
+use crate::event_queue::Queue;
 use crate::incidents::Incidents;
 use crate::measure::{Inquiries, Sources};
 use crate::metrics::Metrics;
-use crate::notices::Queue;
 use crate::pictures::Pictures;
 use crate::remote::Secrets;
 

@@ -1,4 +1,4 @@
-//! The `ConfigMap` that keeps the marks. Client required.
+//! The `ConfigMap` that keeps the marks. Does I/O.
 
 use std::collections::BTreeMap;
 

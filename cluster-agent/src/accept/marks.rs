@@ -1,4 +1,4 @@
-//! The high-water mark of fences for each object, and what a fence is judged to be. Pure.
+//! The high-water mark of fences for each object, and what a fence is judged to be. No I/O.
 //!
 //! A mark outlives its assignment: as a tombstone it keeps a replayed old assignment from coming back.
 

@@ -26,7 +26,7 @@ const MAX_REQUESTS: usize = 64;
 /// The time that a request may take. The hub gives up after 5 s; an answer that it does not hear is no use.
 const DEADLINE: Duration = Duration::from_millis(4_500);
 
-type Answer = (StatusCode, String);
+type WebhookAnswer = (StatusCode, String);
 
 struct Webhook {
     acceptor: Arc<Acceptor>,
@@ -61,7 +61,7 @@ async fn admit(
     next.run(request).await
 }
 
-async fn reconcile(State(webhook): State<Arc<Webhook>>, request: Request) -> Answer {
+async fn reconcile(State(webhook): State<Arc<Webhook>>, request: Request) -> WebhookAnswer {
     let until = Instant::now() + DEADLINE;
     let body = match timeout_at(until, Bytes::from_request(request, &())).await {
         Ok(Ok(body)) => body,
@@ -84,7 +84,7 @@ async fn reconcile(State(webhook): State<Arc<Webhook>>, request: Request) -> Ans
 }
 
 impl Webhook {
-    fn answer(&self, accepted: Acceptance) -> Answer {
+    fn answer(&self, accepted: Acceptance) -> WebhookAnswer {
         match accepted {
             Acceptance::Durable => (StatusCode::OK, "taken".to_owned()),
             Acceptance::Gone(report) if self.held.now() => {

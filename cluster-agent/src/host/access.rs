@@ -1,4 +1,4 @@
-//! The access to a member: a kubeconfig with one context, whose credentials stand in itself. Pure.
+//! The access to a member: a kubeconfig with one context, whose credentials stand in itself. No I/O.
 
 use kube::config::{AuthInfo, Cluster, Kubeconfig};
 use sha2::{Digest as _, Sha256};

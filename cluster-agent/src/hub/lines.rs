@@ -1,4 +1,4 @@
-//! Cuts a byte stream into lines of bounded length. Pure.
+//! Cuts a byte stream into lines of bounded length. No I/O.
 
 /// Longest line. An assignment is at most 256 KiB; the rest is room to grow.
 pub const MAX_LINE_BYTES: usize = 1024 * 1024;

@@ -1,4 +1,4 @@
-//! The progress of one stream: what it has brought so far, and when it has to begin anew. Pure: the time is an
+//! The progress of one stream: what it has brought so far, and when it has to begin anew. No I/O: the time is an
 //! argument.
 
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crds::{AssignmentEvent, Outcome, Report, RolloutAssignment};
+use crds::{AssignmentEvent, Report, ReportOutcome, RolloutAssignment};
 use k8s_openapi::jiff::Timestamp;
 use reqwest::{Response, StatusCode};
 use tokio::sync::Notify;
@@ -153,7 +153,7 @@ impl Stream {
             }
             Err(error @ accept::Error::Full(_)) => (error, IntakeResult::NoRoom),
             Err(accept::Error::Refused { message }) => {
-                self.outbox.put(unstored_report(assignment, Outcome::Refused, &message, Timestamp::now()));
+                self.outbox.put(unstored_report(assignment, ReportOutcome::Refused, &message, Timestamp::now()));
                 (accept::Error::Refused { message }, IntakeResult::Refused)
             }
             Err(error) => return Err(error.into()),

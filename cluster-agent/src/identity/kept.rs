@@ -1,4 +1,4 @@
-//! Secret `cluster-agent-tls`: key and certificate of the member. Client required, except for the choice of the next
+//! Secret `cluster-agent-tls`: key and certificate of the member. Does I/O, except for the choice of the next
 //! step.
 //!
 //! A new key is written down before the hub is asked to certify it. So an answer that got lost can be asked for again,
@@ -39,7 +39,7 @@ pub(super) struct Token {
 /// The next thing to do about the certificate.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step<'a> {
-    /// It is good.
+    /// The certificate is good.
     Keep,
     /// Another one is due.
     Renew,

@@ -23,7 +23,7 @@ impl Inventory for ArgoCd {
         Some("argocd.argoproj.io/secret-type=cluster")
     }
 
-    /// It is the Secret itself.
+    /// The credentials are in the cluster's Secret itself.
     fn credentials(&self, _: &DynamicObject) -> Credentials {
         Credentials::None
     }

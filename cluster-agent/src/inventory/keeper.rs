@@ -1,4 +1,4 @@
-//! Keeping `MemberCluster`s, and Secrets with their kubeconfigs, as an inventory wants them. Client required, except for
+//! Keeping `MemberCluster`s, and Secrets with their kubeconfigs, as an inventory wants them. Does I/O, except for
 //! the choice of the steps.
 //!
 //! A member belongs to the inventory whose label it carries. One of the same name that somebody else has made is never

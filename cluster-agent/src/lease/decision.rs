@@ -1,4 +1,4 @@
-//! The decision whether to take the Lease. Pure: time is an argument, and only this process's own clock counts.
+//! The decision whether to take the Lease. No I/O: time is an argument, and only this process's own clock counts.
 
 use std::time::{Duration, Instant};
 

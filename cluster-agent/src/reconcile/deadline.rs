@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crds::{Deadline, DeadlineState, Fence, Outcome, RolloutAssignmentStatus};
+use crds::{Deadline, DeadlineState, Fence, ReportOutcome, RolloutAssignmentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -15,7 +15,7 @@ use crate::assignment::Assignment;
 use crate::lock::lock;
 
 /// The deadline in the next status, when the answer is `outcome`. Pure: the time is an argument.
-pub fn next(assignment: &Assignment, outcome: Outcome, gives_up: bool, now: &Time) -> Option<Deadline> {
+pub fn next(assignment: &Assignment, outcome: ReportOutcome, gives_up: bool, now: &Time) -> Option<Deadline> {
     if !assignment.returns_by_itself() {
         return None;
     }
@@ -25,15 +25,15 @@ pub fn next(assignment: &Assignment, outcome: Outcome, gives_up: bool, now: &Tim
     match (before.map(|before| before.state), outcome) {
         // Neither ends under this fence.
         (Some(DeadlineState::Passed), _) => plain(DeadlineState::Passed),
-        (Some(DeadlineState::Met), _) | (_, Outcome::Healthy) => plain(DeadlineState::Met),
+        (Some(DeadlineState::Met), _) | (_, ReportOutcome::Healthy) => plain(DeadlineState::Met),
         _ if gives_up => plain(DeadlineState::Passed),
         (
             _,
-            Outcome::WorkloadMissing
-            | Outcome::PreviousChanged
-            | Outcome::PodDeletionByOwner
-            | Outcome::Contended
-            | Outcome::OwnedByGit,
+            ReportOutcome::WorkloadMissing
+            | ReportOutcome::PreviousChanged
+            | ReportOutcome::PodDeletionByOwner
+            | ReportOutcome::Contended
+            | ReportOutcome::OwnedByGit,
         ) => plain(DeadlineState::Suspended),
         _ => match running {
             Some(running) => Some(running.clone()),
@@ -133,14 +133,15 @@ mod tests {
         Deadline { state, until }
     }
 
-    fn said(assignment: &Assignment, outcome: Outcome, gives_up: bool) -> DeadlineState {
+    fn said(assignment: &Assignment, outcome: ReportOutcome, gives_up: bool) -> DeadlineState {
         next(assignment, outcome, gives_up, &time_from_millis(START)).unwrap().state
     }
 
     #[test]
     fn semantics_17_only_an_apply_that_may_return_and_knows_where_has_a_deadline() {
         let now = time_from_millis(START);
-        let none = |assignment: &RolloutAssignment| next(&as_read(assignment, None), Outcome::Progressing, false, &now);
+        let none =
+            |assignment: &RolloutAssignment| next(&as_read(assignment, None), ReportOutcome::Progressing, false, &now);
         assert_eq!(none(&returning()), Some(state(DeadlineState::Running)));
         assert_eq!(none(&assignment(5)), None);
         let mut nowhere = returning();
@@ -155,24 +156,24 @@ mod tests {
     fn semantics_17_a_deadline_runs_on_is_met_or_passes_and_then_stays_so() {
         use DeadlineState::{Met, Passed, Running, Suspended};
         let rows = [
-            (Running, Outcome::Progressing, false, Running),
-            (Running, Outcome::Refused, false, Running),
-            (Running, Outcome::Healthy, false, Met),
-            (Running, Outcome::Progressing, true, Passed),
-            (Running, Outcome::WorkloadMissing, false, Suspended),
-            (Running, Outcome::Contended, false, Suspended),
-            (Suspended, Outcome::Contended, false, Suspended),
-            (Suspended, Outcome::Progressing, false, Running),
-            (Running, Outcome::PodDeletionByOwner, false, Suspended),
-            (Suspended, Outcome::PodDeletionByOwner, false, Suspended),
-            (Suspended, Outcome::Healthy, false, Met),
-            (Met, Outcome::PodDeletionByOwner, false, Met),
-            (Passed, Outcome::PodDeletionByOwner, false, Passed),
-            (Met, Outcome::Progressing, false, Met),
-            (Met, Outcome::WorkloadMissing, false, Met),
-            (Passed, Outcome::Reverted, false, Passed),
-            (Passed, Outcome::Refused, false, Passed),
-            (Passed, Outcome::Contended, false, Passed),
+            (Running, ReportOutcome::Progressing, false, Running),
+            (Running, ReportOutcome::Refused, false, Running),
+            (Running, ReportOutcome::Healthy, false, Met),
+            (Running, ReportOutcome::Progressing, true, Passed),
+            (Running, ReportOutcome::WorkloadMissing, false, Suspended),
+            (Running, ReportOutcome::Contended, false, Suspended),
+            (Suspended, ReportOutcome::Contended, false, Suspended),
+            (Suspended, ReportOutcome::Progressing, false, Running),
+            (Running, ReportOutcome::PodDeletionByOwner, false, Suspended),
+            (Suspended, ReportOutcome::PodDeletionByOwner, false, Suspended),
+            (Suspended, ReportOutcome::Healthy, false, Met),
+            (Met, ReportOutcome::PodDeletionByOwner, false, Met),
+            (Passed, ReportOutcome::PodDeletionByOwner, false, Passed),
+            (Met, ReportOutcome::Progressing, false, Met),
+            (Met, ReportOutcome::WorkloadMissing, false, Met),
+            (Passed, ReportOutcome::Reverted, false, Passed),
+            (Passed, ReportOutcome::Refused, false, Passed),
+            (Passed, ReportOutcome::Contended, false, Passed),
         ];
         for (before, outcome, gives_up, after) in rows {
             let assignment = as_read(&returning(), Some(state(before)));
@@ -184,7 +185,7 @@ mod tests {
     fn semantics_18_after_the_owners_turn_the_deadline_starts_anew_in_full() {
         let assignment = as_read(&returning(), Some(state(DeadlineState::Suspended)));
         let later = START + 7_200_000;
-        let next = next(&assignment, Outcome::Progressing, false, &time_from_millis(later)).unwrap();
+        let next = next(&assignment, ReportOutcome::Progressing, false, &time_from_millis(later)).unwrap();
         assert_eq!((next.state, next.until), (DeadlineState::Running, Some(time_from_millis(later + 600_000))));
     }
 
@@ -194,7 +195,7 @@ mod tests {
         next_order.spec.fence.generation = 6;
         let assignment = as_read(&next_order, Some(state(DeadlineState::Passed)));
         assert!(!assignment.has_given_up());
-        assert_eq!(said(&assignment, Outcome::Progressing, false), DeadlineState::Running);
+        assert_eq!(said(&assignment, ReportOutcome::Progressing, false), DeadlineState::Running);
     }
 
     #[test]
@@ -212,7 +213,7 @@ mod tests {
         assert!(Assignment::of(&accepted(&again, Some(&given_up))).has_given_up());
         given_up.status = Some(status(DeadlineState::Running));
         let assignment = Assignment::of(&accepted(&again, Some(&given_up)));
-        let next = next(&assignment, Outcome::Progressing, false, &time_from_millis(START + 500_000)).unwrap();
+        let next = next(&assignment, ReportOutcome::Progressing, false, &time_from_millis(START + 500_000)).unwrap();
         assert_eq!(next, state(DeadlineState::Running), "it gets no more time");
         let mut another = again.clone();
         another.revision.0 = "bbbb".to_owned();

@@ -1,4 +1,4 @@
-//! The messages about images that somebody else has set. Pure.
+//! The messages about images that somebody else has set. No I/O.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Argo CD and Flux: what Git says comes back, unless they are told to let go of a field. Which of them a workload belongs
 //! to, and whether it lets go, is pure; reading its object needs a client.
 
-use crds::{Intent, OnDrift, Outcome};
+use crds::{Intent, OnDrift, ReportOutcome};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use kube::core::ApiResource;
@@ -43,9 +43,9 @@ pub struct GitOwner {
 /// The answer to the question whether Git lets go of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Release {
-    /// It does.
+    /// Git lets go.
     Granted,
-    /// It doesn't: whatever is set comes back.
+    /// Git doesn't let go: whatever is set comes back.
     Withheld,
     /// Nobody may read it here, so only trying tells.
     Unknown,
@@ -114,7 +114,7 @@ impl GitOwner {
             // Each assignment is tried once.
             Release::Unknown => match assignment.answered() {
                 None => false,
-                Some(Outcome::OwnedByGit) => true,
+                Some(ReportOutcome::OwnedByGit) => true,
                 Some(_) => is_set_back,
             },
         };

@@ -1,5 +1,5 @@
 //! The grounds on which rollouts may change something in this cluster. The API server alone is no bound for them, as the
-//! agent's account has rights that are not for rollouts. Pure.
+//! agent's account has rights that are not for rollouts. No I/O.
 
 use std::collections::BTreeSet;
 

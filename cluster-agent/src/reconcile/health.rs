@@ -1,5 +1,5 @@
 //! The health of a workload, by its own status; that of a `DaemonSet` without the nodes that [`super::nodes`] leaves
-//! out. Pure.
+//! out. No I/O.
 
 use crds::WorkloadObservation;
 

@@ -1,13 +1,13 @@
-//! An assignment about images of a workload: read it, decide, set them, answer. Client required; what to do is decided
+//! An assignment about images of a workload: read it, decide, set them, answer. Does I/O; what to do is decided
 //! in [`plan`].
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crds::{AssignedWorkload, Intent, Outcome, RolloutAssignment, images_hash};
+use crds::{AssignedWorkload, Intent, ReportOutcome, RolloutAssignment, images_hash};
 
 use super::git::{self, FieldsToSet};
-use super::ladder::{Answer, deed};
+use super::ladder::{Assessment, deed};
 use super::plan::{self, Step, plan};
 use super::workload::{self, Workload};
 use super::{Error, Reconciler, apply, nodes, now, stuck};
@@ -39,13 +39,13 @@ impl Reconciler {
     ) -> Result<Finish, Error> {
         let refused = self.grounds.refuses_images(&target.namespace);
         if let Some(message) = refused.filter(|_| assignment.spec.intent != Intent::Withdraw) {
-            let answer = plan::answer(assignment, None, Outcome::Refused, message);
+            let answer = plan::answer(assignment, None, ReportOutcome::Refused, message);
             return self.answer(assignment, current, answer).await;
         }
         if let Some(live) = &mut live {
             self.see_through(assignment, target, live).await;
             if let Some(message) = self.kept_by_git(assignment, target, live).await {
-                let answer = plan::answer(assignment, Some(live), Outcome::OwnedByGit, message);
+                let answer = plan::answer(assignment, Some(live), ReportOutcome::OwnedByGit, message);
                 return self.answer(assignment, current, answer).await;
             }
         }
@@ -118,10 +118,10 @@ impl Reconciler {
         assignment: &Assignment,
         (target, live): (&AssignedWorkload, Option<&Workload>),
         images: Option<BTreeMap<String, String>>,
-        mut answer: Answer,
-    ) -> Result<Answer, Error> {
+        mut answer: Assessment,
+    ) -> Result<Assessment, Error> {
         let healthy = answer.workload.as_ref().is_some_and(|workload| workload.healthy);
-        let is_waiting = matches!(answer.outcome, Outcome::Progressing | Outcome::Reverted) && !healthy;
+        let is_waiting = matches!(answer.outcome, ReportOutcome::Progressing | ReportOutcome::Reverted) && !healthy;
         let Some(live) = live.filter(|live| is_waiting && stuck::possible(assignment, live)) else { return Ok(answer) };
         let note = match self.delete_stuck(assignment, (target, live), images).await {
             Ok(None) => return Ok(answer),
@@ -207,7 +207,7 @@ impl Reconciler {
             return Err(error.into());
         };
         self.metrics.applied("refused");
-        let answer = plan::answer(assignment, Some(live), Outcome::Refused, message.clone());
+        let answer = plan::answer(assignment, Some(live), ReportOutcome::Refused, message.clone());
         self.answer(assignment, current, answer).await?;
         Err(Error::Refused(message))
     }

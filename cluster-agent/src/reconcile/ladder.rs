@@ -1,7 +1,7 @@
 //! The next step of an assignment, be it about images of a workload or about whole objects: from what the hub wants,
-//! what was answered before, and what is there. Pure.
+//! what was answered before, and what is there. No I/O.
 
-use crds::{Intent, OnDrift, Outcome, WorkloadObservation};
+use crds::{Intent, OnDrift, ReportOutcome, WorkloadObservation};
 
 use super::health::Health;
 use crate::assignment::Assignment;
@@ -14,11 +14,11 @@ const HALF_DONE: &str = "a part of the change was refused after others were made
 /// The message about a return that knows no way.
 pub const NOWHERE: &str = "there is no previous state to return to";
 
-/// The agent's answer to an assignment.
+/// The agent's assessment of an assignment, of which its report is made.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Assessment {
     /// The outcome in one word.
-    pub outcome: Outcome,
+    pub outcome: ReportOutcome,
     /// The message for people.
     pub message: String,
     /// The reason why the member isn't healthy, in one sentence, as far as that is known; else the message says all.
@@ -63,7 +63,7 @@ pub trait Sight {
 #[allow(clippy::large_enum_variant)] // One is made and taken apart at a time.
 pub enum Next {
     /// Nothing is set; say this.
-    Answer(Answer),
+    Answer(Assessment),
     /// Set what is wanted.
     Set {
         /// True if what is wanted was set before, and somebody has changed it since.
@@ -78,99 +78,105 @@ pub fn next(assignment: &Assignment, sight: &impl Sight) -> Next {
     let answer =
         |outcome, message: String| Next::Answer(answer(assignment, Some(health.observation.clone()), outcome, message));
     if spec.intent == Intent::Observe {
-        return answer(Outcome::Observed, health.message.clone());
+        return answer(ReportOutcome::Observed, health.message.clone());
     }
     if stands(assignment) {
         return match &assignment.status {
-            Some(said) if said.outcome == Outcome::Contended => answer(Outcome::Contended, said.message.clone()),
-            _ => answer(Outcome::PreviousChanged, sight.unexpected()),
+            Some(said) if said.outcome == ReportOutcome::Contended => {
+                answer(ReportOutcome::Contended, said.message.clone())
+            }
+            _ => answer(ReportOutcome::PreviousChanged, sight.unexpected()),
         };
     }
     let hash = sight.wanted_hash();
     if sight.is_as_wanted() {
-        return Next::Answer(Answer { completed_jobs: sight.completed_jobs(), ..running(assignment, &health, hash) });
+        return Next::Answer(Assessment {
+            completed_jobs: sight.completed_jobs(),
+            ..running(assignment, &health, hash)
+        });
     }
     if spec.on_drift == OnDrift::Report {
-        return answer(Outcome::Drifted, sight.reported(assignment));
+        return answer(ReportOutcome::Drifted, sight.reported(assignment));
     }
     if assignment.overdue && !assignment.has_given_up() {
         return Next::Answer(gives_up(assignment, health.observation));
     }
     let drifted = assignment.applied_hash() == Some(&hash);
     if drifted && assignment.contested {
-        return answer(Outcome::Contended, sight.contended(assignment));
+        return answer(ReportOutcome::Contended, sight.contended(assignment));
     }
     if drifted || sight.is_begun() || is_expected(assignment, sight) {
         return Next::Set { drifted };
     }
-    answer(Outcome::PreviousChanged, sight.unexpected())
+    answer(ReportOutcome::PreviousChanged, sight.unexpected())
 }
 
 /// True if the answer that was given under a fence stands, whatever is there. After `PreviousChanged` the hub observes
 /// afresh, and what it then finds must not be our doing; after `Contended` nothing is set any more, there or back.
 pub fn stands(assignment: &Assignment) -> bool {
-    matches!(assignment.answered(), Some(Outcome::PreviousChanged | Outcome::Contended))
+    matches!(assignment.answered(), Some(ReportOutcome::PreviousChanged | ReportOutcome::Contended))
 }
 
 /// The answer when an error keeps from going on: the deadline runs meanwhile, and passes.
-pub fn stumbles(assignment: &Assignment, workload: WorkloadObservation, error: String) -> Answer {
+pub fn stumbles(assignment: &Assignment, workload: WorkloadObservation, error: String) -> Assessment {
     if assignment.overdue && !assignment.has_given_up() {
-        return Answer { cause: Some(error), ..gives_up(assignment, workload) };
+        return Assessment { cause: Some(error), ..gives_up(assignment, workload) };
     }
-    Answer { cause: Some(error.clone()), ..answer(assignment, Some(workload), Outcome::Progressing, error) }
+    Assessment { cause: Some(error.clone()), ..answer(assignment, Some(workload), ReportOutcome::Progressing, error) }
 }
 
 /// The answer when a look fails before it is known how the member is: what was seen last still counts. Where nothing is
 /// to be set, the API server's no is all that there is to say.
-pub fn stumbles_at(assignment: &Assignment, error: String) -> Answer {
+pub fn stumbles_at(assignment: &Assignment, error: String) -> Assessment {
     let seen = assignment.status.as_ref().and_then(|status| status.workload.clone());
     if assignment.spec.intent == Intent::Observe {
-        return Answer { cause: Some(error.clone()), ..answer(assignment, seen, Outcome::Refused, error) };
+        return Assessment { cause: Some(error.clone()), ..answer(assignment, seen, ReportOutcome::Refused, error) };
     }
     stumbles(assignment, seen.unwrap_or_default(), error)
 }
 
 /// The answer when one part of a change is there and another one is refused: all of it goes back.
-pub fn retreats(assignment: &Assignment, workload: WorkloadObservation, refusal: &str) -> Answer {
+pub fn retreats(assignment: &Assignment, workload: WorkloadObservation, refusal: &str) -> Assessment {
     let message = format!("{HALF_DONE}: {}", refusal.trim_start_matches("nothing was applied: "));
     let cause = Some(message.clone());
-    Answer { gives_up: true, cause, ..answer(assignment, Some(workload), Outcome::Progressing, message) }
+    Assessment { gives_up: true, cause, ..answer(assignment, Some(workload), ReportOutcome::Progressing, message) }
 }
 
 /// An answer that is not about health.
 pub fn answer(
     assignment: &Assignment,
     workload: Option<WorkloadObservation>,
-    outcome: Outcome,
+    outcome: ReportOutcome,
     message: String,
-) -> Answer {
+) -> Assessment {
     let applied_hash = assignment.applied_hash().map(ToOwned::to_owned);
-    Answer { outcome, message, cause: None, completed_jobs: None, workload, applied_hash, gives_up: false }
+    Assessment { outcome, message, cause: None, completed_jobs: None, workload, applied_hash, gives_up: false }
 }
 
 /// The answer while what is wanted is there.
-fn running(assignment: &Assignment, health: &Health, hash: String) -> Answer {
+fn running(assignment: &Assignment, health: &Health, hash: String) -> Assessment {
     let outcome = match health.is_healthy() {
-        _ if assignment.has_given_up() => Outcome::Reverted,
-        true => Outcome::Healthy,
-        false if health.awaits_owner => Outcome::PodDeletionByOwner,
-        false => Outcome::Progressing,
+        _ if assignment.has_given_up() => ReportOutcome::Reverted,
+        true => ReportOutcome::Healthy,
+        false if health.awaits_owner => ReportOutcome::PodDeletionByOwner,
+        false => ReportOutcome::Progressing,
     };
-    let message = if outcome == Outcome::Reverted { returned(assignment, health) } else { health.message.clone() };
-    Answer {
+    let message =
+        if outcome == ReportOutcome::Reverted { returned(assignment, health) } else { health.message.clone() };
+    Assessment {
         cause: health.cause.clone(),
         applied_hash: Some(hash),
-        gives_up: assignment.overdue && outcome == Outcome::Progressing,
+        gives_up: assignment.overdue && outcome == ReportOutcome::Progressing,
         ..answer(assignment, Some(health.observation.clone()), outcome, message)
     }
 }
 
 /// The answer when the deadline has passed before it could even be set, or while something of somebody else's was
 /// there.
-fn gives_up(assignment: &Assignment, workload: WorkloadObservation) -> Answer {
+fn gives_up(assignment: &Assignment, workload: WorkloadObservation) -> Assessment {
     let message = format!("not healthy within {} s: goes back by itself", assignment.spec.deadline_seconds);
     let cause = Some(message.clone());
-    Answer { gives_up: true, cause, ..answer(assignment, Some(workload), Outcome::Progressing, message) }
+    Assessment { gives_up: true, cause, ..answer(assignment, Some(workload), ReportOutcome::Progressing, message) }
 }
 
 fn returned(assignment: &Assignment, health: &Health) -> String {

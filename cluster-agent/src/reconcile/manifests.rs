@@ -1,4 +1,4 @@
-//! An assignment about whole objects: read them, decide, apply them, answer. Client required; what to do is decided in
+//! An assignment about whole objects: read them, decide, apply them, answer. Does I/O; what to do is decided in
 //! [`ladder`](super::ladder) and in the pure modules below.
 
 mod argo;
@@ -43,17 +43,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crds::{
-    AssignedManifests, AssignedWorkload, Intent, ObjectRef, OnDrift, Outcome, RolloutAssignment, RolloutAssignmentSpec,
-    WorkloadKind, WorkloadObservation,
+    AssignedManifests, AssignedWorkload, Intent, ObjectRef, OnDrift, ReportOutcome, RolloutAssignment,
+    RolloutAssignmentSpec, WorkloadKind, WorkloadObservation,
 };
 use futures::{StreamExt as _, stream};
 
-use self::hidden::{Hidden, hiding};
+use self::hidden::{HiddenObject, hiding};
 use self::sight::{Live, Lives, ObjectsComparison};
 use self::store::StoredState;
 use self::trial::Trials;
 use self::wanted::{WantedObjects, wanted};
-use super::ladder::{self, Answer, Next, PRUNED, Sight as _, going};
+use super::ladder::{self, Assessment, Next, PRUNED, Sight as _, going};
 use super::{Error, Reconciler, apply};
 use crate::assignment::{Assignment, EndedJob};
 use crate::cluster;
@@ -77,7 +77,7 @@ pub(super) struct RolloutObjects {
     /// The reason why an object could not be read, for people.
     refusal: Option<String>,
     /// Objects that can't be read while their kind is broken.
-    hidden: Vec<Hidden>,
+    hidden: Vec<HiddenObject>,
     /// Objects that only the record speaks of, and that the agent may not read any more.
     barred: Vec<ObjectRef>,
     /// Jobs that have ended and are gone.
@@ -92,7 +92,7 @@ struct Look<'a> {
     loaded: StoredState,
     lives: Lives,
     /// Objects that can't be read while their kind is broken, and that wait for it.
-    hidden: Vec<Hidden>,
+    hidden: Vec<HiddenObject>,
     trials: Trials,
     /// The assignment with what came of trying the way back, if that was tried.
     tried_back: Option<Box<Assignment>>,
@@ -230,7 +230,7 @@ impl Reconciler {
             Ok((answer, again)) => {
                 // No label leads from such an object to its rollout.
                 let is_watched =
-                    answer.outcome != Outcome::Progressing || look.wanted.objects.iter().all(|one| !one.is_part);
+                    answer.outcome != ReportOutcome::Progressing || look.wanted.objects.iter().all(|one| !one.is_part);
                 let again = again.or_else(|| (!is_watched).then(|| Instant::now() + SOON));
                 let assignment = look.tried_back.as_deref().unwrap_or(assignment);
                 let finish = self.answer(assignment, current, answer).await?;
@@ -266,7 +266,7 @@ impl Reconciler {
         self.metrics.applied("refused");
         // What it is called is known only when all of it could be tried.
         let workload = workload.map(|seen| WorkloadObservation { snapshot: None, ..seen });
-        let answer = ladder::answer(assignment, workload, Outcome::Refused, message.clone());
+        let answer = ladder::answer(assignment, workload, ReportOutcome::Refused, message.clone());
         self.answer(assignment, current, answer).await?;
         Err(Error::Refused(message))
     }
@@ -296,15 +296,15 @@ impl Reconciler {
     }
 
     /// Takes the next step; returns what to say, and when to look again if that is soon.
-    async fn next_answer(&self, look: &mut Look<'_>) -> Result<(Answer, Option<Instant>), Halt> {
+    async fn next_answer(&self, look: &mut Look<'_>) -> Result<(Assessment, Option<Instant>), Halt> {
         let assignment = look.assignment;
         let checks = assignment.spec.manifests.as_ref().map_or(&[][..], |manifests| &manifests.health_check_exprs);
         if let Some(message) = parts::missing(&look.wanted.objects, &look.lives) {
-            return Ok((ladder::answer(assignment, None, Outcome::WorkloadMissing, message), None));
+            return Ok((ladder::answer(assignment, None, ReportOutcome::WorkloadMissing, message), None));
         }
         if let Some(message) = self.objects_kept_by_git(look).await {
             let workload = Some(look.seen().health().observation);
-            return Ok((ladder::answer(assignment, workload, Outcome::OwnedByGit, message), None));
+            return Ok((ladder::answer(assignment, workload, ReportOutcome::OwnedByGit, message), None));
         }
         judge::by_rollout(checks, &look.wanted.objects, &mut look.lives);
         // Nothing was changed yet, so this has no deadline.
@@ -316,7 +316,7 @@ impl Reconciler {
         if let Next::Set { drifted } = next {
             if let Some(waiting) = self.set(look, drifted).await? {
                 let workload = Some(look.seen().health().observation);
-                let answer = ladder::answer(assignment, workload, Outcome::Progressing, waiting);
+                let answer = ladder::answer(assignment, workload, ReportOutcome::Progressing, waiting);
                 return Ok((answer, Some(Instant::now() + SOON)));
             }
             judge::by_rollout(checks, &look.wanted.objects, &mut look.lives);
@@ -347,13 +347,13 @@ impl Reconciler {
     /// Does what is left when all is as it is to be: objects of earlier revisions go once those of this one are ready,
     /// and pods that a `StatefulSet` would leave behind go after a return. Returns what to say, and when to look again
     /// if that is soon.
-    async fn settle(&self, look: &mut Look<'_>, answer: Answer) -> Result<(Answer, Option<Instant>), Halt> {
+    async fn settle(&self, look: &mut Look<'_>, answer: Assessment) -> Result<(Assessment, Option<Instant>), Halt> {
         let assignment = look.assignment;
         if assignment.spec.intent == Intent::Apply && !look.wanted.is_return && look.seen().is_as_wanted() {
             self.look_back(look).await?;
         }
         let is_surplus = !look.wanted.is_return && !look.wanted.gone.is_empty();
-        if answer.outcome == Outcome::Healthy && is_surplus && assignment.spec.on_drift == OnDrift::Repair {
+        if answer.outcome == ReportOutcome::Healthy && is_surplus && assignment.spec.on_drift == OnDrift::Repair {
             let hitch = match self.remove_all(look).await {
                 Err(halt) if halt.is_for_all() => return Err(halt),
                 removed => removed.err().map(|halt| halt.message()),
@@ -394,7 +394,7 @@ fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
 }
 
 /// All objects that an assignment is, was or will be about, each once.
-fn asked(assignment: &Assignment, state: &state::State) -> Vec<ObjectRef> {
+fn asked(assignment: &Assignment, state: &state::ManifestState) -> Vec<ObjectRef> {
     let kept = state.snapshot.iter().filter(|_| going(assignment) == Intent::Return);
     let kept = kept.flat_map(|snapshot| &snapshot.objects).map(|kept| kept.object.clone());
     let manifests = assignment.spec.manifests.iter().flat_map(AssignedManifests::references);

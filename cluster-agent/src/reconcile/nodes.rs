@@ -1,7 +1,7 @@
 //! Workloads on nodes that are down or kept out of use. The status of a `DaemonSet` counts these too, and would never be
 //! complete. They are left out, so that its health is that of ready, schedulable nodes (rule 19). Where the pods on them
 //! use up what may be unavailable, its controller updates no other node, and the member is held. So it is where another
-//! workload waits for the end of a pod that nobody can end. Pure, but for [`usable`].
+//! workload waits for the end of a pod that nobody can end. No I/O, but for [`usable`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,13 @@
 //! The next step of an assignment about images, and the images that it means: the [`ladder`](super::ladder) climbed
-//! with a workload in sight. Pure.
+//! with a workload in sight. No I/O.
 
 use std::collections::BTreeMap;
 
-use crds::{Intent, Outcome, images_hash};
+use crds::{Intent, ReportOutcome, images_hash};
 
 use super::drift;
 use super::health::{Health, health};
-use super::ladder::{self, Answer, NOWHERE, Next, PRUNED, Sight, going};
+use super::ladder::{self, Assessment, NOWHERE, Next, PRUNED, Sight, going};
 use super::workload::Workload;
 use crate::assignment::{Assignment, Target};
 
@@ -17,7 +17,7 @@ pub enum Step {
     /// Delete the assignment and say so.
     Withdraw,
     /// There is nothing to apply; say this.
-    Answer(Box<Answer>),
+    Answer(Box<Assessment>),
     /// Set these images.
     Apply {
         /// The image of each container, by the container's name.
@@ -81,19 +81,19 @@ pub fn plan(assignment: &Assignment, live: Option<&Workload>) -> Step {
     }
     let answer = |outcome, message: String| Step::Answer(Box::new(answer(assignment, live, outcome, message)));
     if !assignment.intact {
-        return answer(Outcome::Refused, PRUNED.to_owned());
+        return answer(ReportOutcome::Refused, PRUNED.to_owned());
     }
     let target = Target::from(&assignment.spec);
     let Some(workload) = live else {
-        return answer(Outcome::WorkloadMissing, format!("{target} does not exist"));
+        return answer(ReportOutcome::WorkloadMissing, format!("{target} does not exist"));
     };
     let Some(images) = wanted(assignment) else {
-        return answer(Outcome::Refused, NOWHERE.to_owned());
+        return answer(ReportOutcome::Refused, NOWHERE.to_owned());
     };
     let there = workload.images();
     let missing: Vec<&str> = images.keys().filter(|name| !there.contains_key(*name)).map(String::as_str).collect();
     if !missing.is_empty() {
-        return answer(Outcome::WorkloadMissing, format!("{target} has no container {}", quoted(&missing)));
+        return answer(ReportOutcome::WorkloadMissing, format!("{target} has no container {}", quoted(&missing)));
     }
     match ladder::next(assignment, &ImagesComparison { workload, wanted: &images, target: &target.to_string() }) {
         Next::Answer(answer) => Step::Answer(Box::new(answer)),
@@ -102,7 +102,7 @@ pub fn plan(assignment: &Assignment, live: Option<&Workload>) -> Step {
 }
 
 /// An answer that is not about health.
-pub fn answer(assignment: &Assignment, live: Option<&Workload>, outcome: Outcome, message: String) -> Answer {
+pub fn answer(assignment: &Assignment, live: Option<&Workload>, outcome: ReportOutcome, message: String) -> Assessment {
     ladder::answer(assignment, live.map(|workload| health(workload).observation), outcome, message)
 }
 

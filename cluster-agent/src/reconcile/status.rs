@@ -1,11 +1,11 @@
-//! The next status of an assignment. Pure: the time is an argument.
+//! The next status of an assignment. No I/O: the time is an argument.
 
-use crds::{Cause, Outcome, RolloutAssignmentStatus};
+use crds::{Cause, ReportOutcome, RolloutAssignmentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::deadline;
-use super::ladder::Answer;
+use super::ladder::Assessment;
 use crate::assignment::Assignment;
 
 /// Longest message in characters, as the schema says.
@@ -14,15 +14,15 @@ const MAX_MESSAGE_CHARS: usize = 1_024;
 const MAX_CAUSE_CHARS: usize = 512;
 
 /// The status that says `answer`; `None` when the last one says the same already.
-pub fn next(assignment: &Assignment, answer: Answer, now: Time) -> Option<RolloutAssignmentStatus> {
+pub fn next(assignment: &Assignment, answer: Assessment, now: Time) -> Option<RolloutAssignmentStatus> {
     let cause = cause(assignment, &answer, &now);
-    let Answer { outcome, message, cause: reason, completed_jobs, workload, applied_hash, gives_up } = answer;
+    let Assessment { outcome, message, cause: reason, completed_jobs, workload, applied_hash, gives_up } = answer;
     let now_millis = now.0.as_millisecond();
     let before = assignment.status.as_ref();
     let unchanged_since =
         before.filter(|before| before.outcome == outcome).and_then(|before| before.changed_at.clone());
     // An error or a reason that lasts is said with the time since when it does.
-    let lasts = reason.is_some() && matches!(outcome, Outcome::Progressing | Outcome::Refused);
+    let lasts = reason.is_some() && matches!(outcome, ReportOutcome::Progressing | ReportOutcome::Refused);
     let since = cause
         .as_ref()
         .filter(|_| lasts)
@@ -49,8 +49,8 @@ pub fn next(assignment: &Assignment, answer: Answer, now: Time) -> Option<Rollou
 }
 
 /// A text of at most so many characters. Lines that a person is to copy stay whole as long as they fit.
-fn within(outcome: Outcome, text: &str, most: usize) -> String {
-    if outcome == Outcome::OwnedByGit { crds::bounded(text, most) } else { crds::shortened(text, most) }
+fn within(outcome: ReportOutcome, text: &str, most: usize) -> String {
+    if outcome == ReportOutcome::OwnedByGit { crds::bounded(text, most) } else { crds::shortened(text, most) }
 }
 
 /// The time as the API server keeps it: a message must not change when it is read back.
@@ -60,10 +60,12 @@ fn in_seconds(time: &Time) -> Timestamp {
 
 /// The reason why the member is not what it is to be. What it went back for stays known until another assignment comes;
 /// the time is that when it was said first.
-fn cause(assignment: &Assignment, answer: &Answer, now: &Time) -> Option<Cause> {
+fn cause(assignment: &Assignment, answer: &Assessment, now: &Time) -> Option<Cause> {
     let known = assignment.status.as_ref().and_then(|status| status.cause.clone());
-    let is_well =
-        matches!(answer.outcome, Outcome::Accepted | Outcome::Observed | Outcome::Healthy | Outcome::Withdrawn);
+    let is_well = matches!(
+        answer.outcome,
+        ReportOutcome::Accepted | ReportOutcome::Observed | ReportOutcome::Healthy | ReportOutcome::Withdrawn
+    );
     if is_well {
         return None;
     }
@@ -89,21 +91,21 @@ mod tests {
     use super::*;
     use crate::assignment::fixtures::{self, accepted, as_read, assignment};
 
-    fn answer(outcome: Outcome, message: &str) -> Answer {
+    fn answer(outcome: ReportOutcome, message: &str) -> Assessment {
         super::super::ladder::answer(&as_read(&assignment(5)), None, outcome, message.to_owned())
     }
 
     #[test]
     fn each_new_status_has_the_next_sequence_and_an_equal_one_is_none() {
         let mut assignment = as_read(&assignment(5));
-        let first = next(&assignment, answer(Outcome::Progressing, "1 of 3"), time_from_millis(1_000)).unwrap();
+        let first = next(&assignment, answer(ReportOutcome::Progressing, "1 of 3"), time_from_millis(1_000)).unwrap();
         assert_eq!((first.sequence, first.fence), (1_001, assignment.spec.fence));
         assignment.status = Some(first.clone());
-        assert_eq!(next(&assignment, answer(Outcome::Progressing, "1 of 3"), time_from_millis(9_000)), None);
-        let second = next(&assignment, answer(Outcome::Progressing, "2 of 3"), time_from_millis(9_000)).unwrap();
+        assert_eq!(next(&assignment, answer(ReportOutcome::Progressing, "1 of 3"), time_from_millis(9_000)), None);
+        let second = next(&assignment, answer(ReportOutcome::Progressing, "2 of 3"), time_from_millis(9_000)).unwrap();
         assert_eq!((second.sequence, &second.changed_at), (9_001, &first.changed_at));
         assignment.status = Some(second);
-        let third = next(&assignment, answer(Outcome::Healthy, "3 of 3"), time_from_millis(9_000)).unwrap();
+        let third = next(&assignment, answer(ReportOutcome::Healthy, "3 of 3"), time_from_millis(9_000)).unwrap();
         assert_eq!((third.sequence, third.changed_at), (9_002, Some(time_from_millis(9_000))));
     }
 
@@ -113,32 +115,33 @@ mod tests {
         assignment.spec.on_deadline = crds::OnDeadline::Return;
         let mut assignment = as_read(&assignment);
         let dead = "failed calling webhook \"a.b\": connection refused";
-        let say = |assignment: &mut Assignment, answer: Answer, at: i64| {
+        let say = |assignment: &mut Assignment, answer: Assessment, at: i64| {
             let status = next(assignment, answer, time_from_millis(at * 1_000)).unwrap();
             assignment.status = Some(status.clone());
             status
         };
-        let waits = |message: &str| Answer { cause: Some(dead.to_owned()), ..answer(Outcome::Progressing, message) };
+        let waits =
+            |message: &str| Assessment { cause: Some(dead.to_owned()), ..answer(ReportOutcome::Progressing, message) };
         let first = say(&mut assignment, waits(dead), 1);
         assert_eq!(first.message, format!("{dead} (since 1970-01-01T00:00:01Z)"));
         let later = say(&mut assignment, waits("1 of 3"), 60);
         assert_eq!((later.message.as_str(), &later.cause), ("1 of 3 (since 1970-01-01T00:00:01Z)", &first.cause));
         // The deadline has passed, it goes back, and it is back.
-        say(&mut assignment, Answer { gives_up: true, ..answer(Outcome::Progressing, "not in time") }, 100);
-        say(&mut assignment, answer(Outcome::Progressing, "2 of 3"), 101);
-        let back = say(&mut assignment, answer(Outcome::Reverted, "went back"), 102);
+        say(&mut assignment, Assessment { gives_up: true, ..answer(ReportOutcome::Progressing, "not in time") }, 100);
+        say(&mut assignment, answer(ReportOutcome::Progressing, "2 of 3"), 101);
+        let back = say(&mut assignment, answer(ReportOutcome::Reverted, "went back"), 102);
         assert_eq!(back.cause, first.cause);
         assignment.spec.fence.generation += 1;
-        assert_eq!(say(&mut assignment, answer(Outcome::Healthy, "3 of 3"), 200).cause, None);
+        assert_eq!(say(&mut assignment, answer(ReportOutcome::Healthy, "3 of 3"), 200).cause, None);
     }
 
     #[test]
     fn the_sequence_goes_on_under_another_fence_and_after_a_restart() {
         let mut object = accepted(&assignment(5).spec, None);
         let assignment = Assignment::of(&object);
-        object.status = next(&assignment, answer(Outcome::Observed, ""), time_from_millis(0));
+        object.status = next(&assignment, answer(ReportOutcome::Observed, ""), time_from_millis(0));
         let assignment = Assignment::of(&accepted(&fixtures::assignment(6).spec, Some(&object)));
-        let status = next(&assignment, answer(Outcome::Observed, ""), time_from_millis(0)).unwrap();
+        let status = next(&assignment, answer(ReportOutcome::Observed, ""), time_from_millis(0)).unwrap();
         assert_eq!((status.sequence, status.fence.generation), (2, 6));
     }
 
@@ -146,8 +149,8 @@ mod tests {
     fn a_status_after_a_direct_report_has_a_higher_sequence() {
         let assignment = assignment(5);
         let said_at = Timestamp::from_millisecond(1_800_000_000_000).unwrap();
-        let direct = crate::accept::unstored_report(&assignment, Outcome::Refused, "invalid", said_at);
-        let status = next(&as_read(&assignment), answer(Outcome::Progressing, ""), Time(said_at)).unwrap();
+        let direct = crate::accept::unstored_report(&assignment, ReportOutcome::Refused, "invalid", said_at);
+        let status = next(&as_read(&assignment), answer(ReportOutcome::Progressing, ""), Time(said_at)).unwrap();
         assert_eq!(status.fence, direct.status.fence);
         assert!(status.sequence > direct.status.sequence);
     }
@@ -155,7 +158,8 @@ mod tests {
     #[test]
     fn a_message_is_cut_to_what_the_schema_takes() {
         let assignment = as_read(&assignment(5));
-        let status = next(&assignment, answer(Outcome::Refused, &"ü".repeat(2_000)), time_from_millis(0)).unwrap();
+        let status =
+            next(&assignment, answer(ReportOutcome::Refused, &"ü".repeat(2_000)), time_from_millis(0)).unwrap();
         assert_eq!(status.message.chars().count(), 1_024);
     }
 }

@@ -1,4 +1,4 @@
-//! A live workload, reduced to what the agent looks at: the same view of all three kinds. Pure, but for [`read`].
+//! A live workload, reduced to what the agent looks at: the same view of all three kinds. No I/O, but for [`read`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -28,9 +28,9 @@ const MANIFEST: &str = "manifest.json";
 /// An image that is to be made.
 #[derive(Clone, Copy, Debug)]
 pub struct Image<'a> {
-    /// Its name, and that of the program in its root folder.
+    /// The image's name, and that of the program in its root folder.
     pub name: &'a str,
-    /// Its tag.
+    /// The image's tag.
     pub tag: &'a str,
     /// The program.
     pub program: &'a [u8],

@@ -10,7 +10,7 @@ pub(super) const NAME: &str = "checkout";
 /// A rollout, and how it should end.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// Its subject, in a sentence or two.
+    /// The scenario's subject, in a sentence or two.
     pub explanation: &'static str,
     /// The rollout as one would write it.
     pub manifest: String,

@@ -75,7 +75,7 @@ struct Volumes {
 
 #[derive(Default)]
 struct Attempt {
-    /// Its number, from 1.
+    /// The attempt's number, from 1.
     number: i32,
     pid: Option<u32>,
     started: Timestamp,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use crds::{
     AGENT_API_LEVEL, AgentInfo, AssignmentEvent, Connection, Heartbeat, Heartbeats, Intent, MemberCluster,
-    MemberClusterSpec, Outcome, Register, Report, Reports, RolloutAssignment, RolloutAssignmentStatus, Upload,
+    MemberClusterSpec, Register, Report, ReportOutcome, Reports, RolloutAssignment, RolloutAssignmentStatus, Upload,
     WorkloadObservation, short_sha256,
 };
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -213,9 +213,9 @@ impl Fake {
         }
         self.sequence += 1;
         let outcome = match spec.intent {
-            Intent::Observe => Outcome::Observed,
-            Intent::Apply | Intent::Return => Outcome::Healthy,
-            Intent::Withdraw => Outcome::Withdrawn,
+            Intent::Observe => ReportOutcome::Observed,
+            Intent::Apply | Intent::Return => ReportOutcome::Healthy,
+            Intent::Withdraw => ReportOutcome::Withdrawn,
         };
         let pods = i32::try_from(PODS).unwrap_or(i32::MAX);
         let status = RolloutAssignmentStatus {
@@ -243,7 +243,7 @@ impl Fake {
         Report::new(spec, status)
     }
 
-    /// Its pods seem to serve requests with the image that it runs.
+    /// The fake's pods seem to serve requests with the image that it runs.
     fn serve(&self) {
         let image = self.images.get(WORKLOAD.1).map_or("", String::as_str);
         let tag = image.rsplit_once(':').map_or("latest", |(_, tag)| tag);

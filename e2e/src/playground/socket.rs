@@ -39,7 +39,7 @@ struct Request {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Answer {
+struct ControlAnswer {
     error: Option<String>,
 }
 
@@ -54,7 +54,7 @@ pub async fn ask(dir: &Path, action: Action, part: &str) -> Result<()> {
     let mut line = String::new();
     let read = tokio::time::timeout(ANSWER_DEADLINE, stream.read_line(&mut line)).await;
     read.context("the playground did not answer in time")??;
-    match serde_json::from_str::<Answer>(&line).context("the playground ended without an answer")?.error {
+    match serde_json::from_str::<ControlAnswer>(&line).context("the playground ended without an answer")?.error {
         Some(error) => bail!("{error}"),
         None => Ok(()),
     }
@@ -90,7 +90,7 @@ async fn answer(stream: UnixStream, fleet: Weak<Fleet>) {
         (Err(error), _) => Some(format!("not a request: {error}")),
         (_, None) => Some("the playground is stopping".to_owned()),
     };
-    let text = serde_json::to_string(&Answer { error }).unwrap_or_default() + "\n";
+    let text = serde_json::to_string(&ControlAnswer { error }).unwrap_or_default() + "\n";
     let _ = writer.write_all(text.as_bytes()).await;
 }
 

@@ -11,7 +11,7 @@ use crate::disk;
 
 /// The contents of `state.json`. A part that is not there, or is stopped, is null.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct State {
+pub struct PlaygroundState {
     /// The hub.
     pub hub: HubState,
     /// The members, in order.
@@ -44,7 +44,7 @@ pub struct HubState {
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberState {
-    /// Its name.
+    /// The member's name.
     pub name: String,
     /// Kubeconfig of its administrator.
     pub kubeconfig: PathBuf,
@@ -59,16 +59,16 @@ pub struct MemberState {
 /// A controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControllerState {
-    /// Its id.
+    /// The controller's id.
     pub id: String,
-    /// Its process.
+    /// The controller's process.
     pub pid: Option<u32>,
     /// Base URL of its listener for people.
     pub url: String,
 }
 
 impl Fleet {
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> PlaygroundState {
         let pid = |plane: &ControlPlane, name: &str| plane.part(name).and_then(|part| part.pid());
         let hub = HubState {
             kubeconfig: self.hub.kubeconfig().to_path_buf(),
@@ -87,7 +87,7 @@ impl Fleet {
             pid: controller.slot.part.pid(),
             url: controller.url.clone(),
         });
-        State {
+        PlaygroundState {
             hub,
             members: members.collect(),
             controllers: controllers.collect(),

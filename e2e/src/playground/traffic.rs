@@ -43,7 +43,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub(super) struct Traffic {
     port: Port,
     file: PathBuf,
-    shared: Arc<Shared>,
+    shared: Arc<TrafficState>,
 }
 
 impl Traffic {
@@ -94,7 +94,7 @@ impl Traffic {
 
 /// The state that the tasks of the traffic share.
 #[derive(Debug, Default)]
-struct Shared {
+struct TrafficState {
     /// Ready pods of each member, as last seen.
     pods: Mutex<BTreeMap<String, Pods>>,
     counters: Mutex<Counters>,
@@ -102,7 +102,7 @@ struct Shared {
 
 /// Keeps the picture of one member fresh. Users' requests don't go through the API server: while it is down, the last
 /// picture stays.
-async fn look(shared: Arc<Shared>, member: String, client: Client) {
+async fn look(shared: Arc<TrafficState>, member: String, client: Client) {
     loop {
         if let Ok(pods) = pods::ready(&client).await {
             lock(&shared.pods).insert(member.clone(), pods);
@@ -111,7 +111,7 @@ async fn look(shared: Arc<Shared>, member: String, client: Client) {
     }
 }
 
-async fn count(shared: Arc<Shared>, file: PathBuf, progress: Progress) {
+async fn count(shared: Arc<TrafficState>, file: PathBuf, progress: Progress) {
     let mut rules = rules::Follower::new(file);
     let mut counted = Instant::now();
     loop {
@@ -126,7 +126,7 @@ async fn count(shared: Arc<Shared>, file: PathBuf, progress: Progress) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, listener: TcpListener) {
+async fn serve(shared: Arc<TrafficState>, listener: TcpListener) {
     let metrics = move || async move {
         let text = lock(&shared.counters).render();
         ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)

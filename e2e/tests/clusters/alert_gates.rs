@@ -74,7 +74,7 @@ async fn without_a_watchdog_it_holds(playground: &Playground, alertmanager: &Ale
     let held = until_waiting(playground, "checkout", "GateNoData").await;
     assert_eq!((held.phase, held.step, held.counts.assigned), (Some(Phase::Holding), 1, 1));
     let message = held.waiting_on.unwrap().message;
-    assert_says(&message, &["alert Watchdog was not told for 30 s, so others may fire unheard: prod-us-east"]);
+    assert_says(&message, &["alert Watchdog was not received for 30 s, so other alerts may be missed: prod-us-east"]);
     watch(alertmanager).await;
     let done = until_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (2, 0));

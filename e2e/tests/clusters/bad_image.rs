@@ -7,7 +7,7 @@ use crds::{ClusterScopeRolloutStatus, Phase, millis_from_time};
 use e2e::harness::{CHECKOUT, Sampler, TestFolder};
 use e2e::playground::{Options, Playground};
 
-/// Its pods never become ready.
+/// An image whose pods never become ready.
 const BAD: &str = "registry.example.com/checkout:never-ready";
 const SELECTOR: &str = "clusterSelector: {matchLabels: {env: prod}}";
 /// progressDeadlineSeconds. A good image is healthy within two seconds here.

@@ -86,7 +86,7 @@ async fn a_thousand_renewals_two_new_authorities_and_an_upgrade_disturb_no_rollo
 
 /// Prints a measurement, and not by a macro, whose output the test runner keeps to itself.
 fn say(line: &str) {
-    writeln!(std::io::stderr(), "{line}").unwrap();
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// The agent is the chart's, with a value of its own, and `enroll` leaves it so.

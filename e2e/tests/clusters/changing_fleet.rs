@@ -119,7 +119,7 @@ async fn a_payload_that_comes_in_mid_rollback_waits_for_its_end(playground: &Pla
     }
 }
 
-/// Its object has no other home than the hub, so the members are asked, and the controllers.
+/// A rollout's object has no other home than the hub, so the members are asked, and the controllers.
 async fn nothing_goes_forward_while_the_hub_is_away(playground: &Playground) {
     let strategy = "{maxConcurrency: 6, canary: {steps: [{setWeight: 10, pause: 40}], soakSeconds: 0}}";
     apply(playground, &manifest(V4, strategy)).await;

@@ -5,7 +5,7 @@ use crate::common::{
     BAD, CANARY, V1, WEST, apply, assert_there_and_back, assignment, checkouts, down, eventually, rollout,
     until_described, until_image, until_phase, up,
 };
-use crds::{DeadlineState, Intent, Outcome, Phase, RolloutAssignment};
+use crds::{DeadlineState, Intent, Phase, ReportOutcome, RolloutAssignment};
 use e2e::harness::TestFolder;
 use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
@@ -44,7 +44,7 @@ async fn until_reverted(playground: &Playground) -> RolloutAssignment {
         let object = assignment(playground, CANARY, "checkout").await?;
         let status = object.status.clone().unwrap_or_default();
         let passed = status.deadline.as_ref().is_some_and(|deadline| deadline.state == DeadlineState::Passed);
-        let back = passed && status.outcome == Outcome::Reverted;
+        let back = passed && status.outcome == ReportOutcome::Reverted;
         Ok(if back { Ok(object) } else { Err(format!("{status:?}")) })
     })
     .await

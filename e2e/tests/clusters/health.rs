@@ -4,7 +4,7 @@
 use crate::common::{
     CANARY, WEST, apply, down, eventually, kubectl, on, rollout_of, status, until_phase, until_run, until_waiting, up,
 };
-use crds::{DeadlineState, Outcome, Phase, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{DeadlineState, Phase, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus};
 use e2e::harness::TestFolder;
 use e2e::playground::{Options, Playground};
 use kube::Api;
@@ -142,7 +142,7 @@ async fn an_error_that_lasts_is_said_while_it_lasts(playground: &Playground) {
     on(playground, CANARY, &["delete", "validatingwebhookconfiguration", "left-behind"]).await;
     until_phase(playground, "banner", Phase::Succeeded).await;
     let said =
-        until_said(playground, (CANARY, "banner"), "that it is healthy", |said| said.outcome == Outcome::Healthy);
+        until_said(playground, (CANARY, "banner"), "that it is healthy", |said| said.outcome == ReportOutcome::Healthy);
     let said = said.await;
     assert_eq!((said.workload.unwrap().unchecked, said.message.as_str()), (1, "1 applied, not checked"));
     assert_eq!(said.cause, None);
@@ -168,7 +168,7 @@ async fn a_dead_node_holds_its_member_and_fails_nobody(playground: &Playground) 
     on(playground, CANARY, &["delete", "-n", "shop", &pod, "--wait=false"]).await;
     apply(playground, &images("edge", 10, ("DaemonSet", "shop", "edge"))).await;
     let said = until_cause(playground, "edge", &["node 'node-2'", "maxUnavailable"]).await;
-    assert_eq!(said.outcome, Outcome::PodDeletionByOwner);
+    assert_eq!(said.outcome, ReportOutcome::PodDeletionByOwner);
     assert_eq!(said.deadline.map(|deadline| deadline.state), Some(DeadlineState::Suspended));
     until_waiting(playground, "edge", "PodDeletionByOwner").await;
     // Longer than the deadline.

@@ -50,7 +50,7 @@ async fn a_run_that_the_backup_does_not_know(playground: &Playground, backup: &P
     assert_eq!((after.run, members_with(playground, V2).await.len()), (3, 3), "it goes on by what the hub says");
 }
 
-/// It is created again and asks for what the members run.
+/// The rollout is created again and asks for what the members run.
 async fn a_rollout_that_the_backup_does_not_know(playground: &Playground, backup: &Path) {
     apply(playground, &checkout(BAD, 1)).await;
     until_phase(playground, "checkout", Phase::RolledBack).await;

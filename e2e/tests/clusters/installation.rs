@@ -169,7 +169,10 @@ async fn enrolled_anew_an_agent_comes_back(fleet: &Installed) {
     let waiting = fleet.hub.kubectl().ok(&["-n", "rollout-enrolment", "get", "serviceaccounts"]).await.unwrap();
     assert!(!waiting.contains(member.name()), "enroll has ended while the old certificate still counts: {waiting}");
     fleet.roll_out("first", V1).await;
-    fleet.enroll(member, &[]).await;
+    for member in &fleet.members {
+        let said = fleet.enroll(member, &[]).await;
+        assert!(said.contains("the agent is applied"), "also where a person has applied what was printed: {said}");
+    }
     fleet.roll_out("first", V3).await;
     let after = member.kubectl().ok(&["get", "roas", "first", "-o", "jsonpath={.metadata.uid}"]).await.unwrap();
     assert_eq!(before, after, "the last known state is the same object");

@@ -8,7 +8,7 @@ use crate::common::installed::SYSTEM;
 use crate::common::{down, up_with};
 use e2e::harness::{TestFolder, wait_for};
 use e2e::node::images::NEXT_TAG;
-use e2e::playground::{Action, Options, Playground, State, ask};
+use e2e::playground::{Action, Options, Playground, PlaygroundState, ask};
 use e2e::progress::Progress;
 use e2e::room;
 use nix::sys::signal::{Signal, kill};
@@ -120,7 +120,7 @@ async fn the_demo_succeeds_and_leaves_nothing_behind() {
     assert!(text.contains("all processes have ended, none is left"), "{text}");
 }
 
-fn read(folder: &Path) -> State {
+fn read(folder: &Path) -> PlaygroundState {
     // No retry: the file is replaced in one rename, so it is whole at every instant.
     serde_json::from_str(&std::fs::read_to_string(folder.join("state.json")).unwrap()).unwrap()
 }

@@ -24,7 +24,7 @@ async fn semantics_42_a_store_that_was_lost_is_learnt_anew_from_hub_and_members(
     down(playground).await;
 }
 
-/// It stays rolled back, and its revision in quarantine.
+/// The rollout stays rolled back, and its revision in quarantine.
 async fn after_a_rollback(playground: &Playground) {
     apply(playground, &checkout(BAD, 1)).await;
     let before = until_phase(playground, "checkout", Phase::RolledBack).await;
@@ -80,7 +80,7 @@ async fn after_folders_were_put_back(playground: &Playground, folder: &Path) {
     only_ran(watches, |_| V3);
 }
 
-/// It holds, says so, and nobody is told anything new.
+/// The run holds, says so, and nobody is told anything new.
 async fn in_the_middle_of_a_good_run(playground: &Playground) {
     apply(playground, &checkout(V4, 3_600)).await;
     until_waiting(playground, "checkout", "Pause").await;

@@ -58,7 +58,7 @@ async fn the_same_payload_waits_in_quarantine(playground: &Playground) {
     }
 }
 
-/// Its controller leaves a pod that never became ready when the template goes back; somebody has to delete it.
+/// The controller of a `StatefulSet` leaves a pod that never became ready when the template goes back; somebody has to delete it.
 async fn semantics_18_a_stateful_set_gets_rid_of_pods_that_never_became_ready(playground: &Playground) {
     let image = "registry.example.com/ledger:never-ready";
     let payload = format!("workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {{app: '{image}'}}}}");

@@ -36,12 +36,12 @@ async fn each_command_of_the_pages_about_tasks_works_as_it_is_printed() {
 async fn the_plugin_serves_terminals_and_scripts(shell: &Shell) {
     // Each follows the rollout until its first picture has come, and `script` lends it a terminal.
     let first = |command: &str, last_line: &str| {
-        format!("sed '/{last_line}/q' < <({command} 2>&1); kill $! 2>/dev/null || true")
+        format!("exec 3< <({command} 2>&1); sed '/{last_line}/q' <&3; kill $! 2>/dev/null || true")
     };
     let watch = "exec kubectl clusterrollout watch checkout";
     assert_says(&shell.run(&first(watch, "healthy")).await, &["checkout: Succeeded, run"]);
     let on_terminal = format!("exec script --quiet --flush --command 'stty cols 100 rows 30; {watch}' /dev/null");
-    assert_says(&shell.run(&first(&on_terminal, "2 healthy.\\[K")).await, &["\x1b[32m✔", "├─ ", "100%"]);
+    assert_says(&shell.run(&first(&on_terminal, "─ 2 healthy")).await, &["\x1b[32m✔", "├─ ", "100%"]);
     assert_says(&shell.run("kubectl clusterrollout explain checkout").await.to_lowercase(), &["trace"]);
     assert_eq!(shell.run("kubectl clusterrollout get -o name").await.lines().count(), 1);
     let complete = "kubectl clusterrollout completion > kubectl_complete-clusterrollout; chmod +x kubectl_complete-*

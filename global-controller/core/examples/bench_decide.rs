@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crds::{ClusterScopeRollout, Fence, GateMode, Intent, Outcome, RolloutAssignmentStatus, WorkloadObservation};
+use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
     Claims, Command, Decider, DesiredState, GateSettings, HeardAlerts, HubFacts, Inputs, Map, MemberFacts, News,
     Reachability, Recovery, RolloutState, Samples, Stage, lint, validate,
@@ -107,9 +107,9 @@ impl Fleet {
     fn obey(&mut self, member: String) {
         let spec = &self.inputs.assignments[&member].spec;
         let (images, outcome) = match spec.intent {
-            Intent::Observe => ([("app".into(), "v1".into())].into(), Outcome::Observed),
-            Intent::Apply if self.told.is_empty() => (spec.images().clone(), Outcome::Reverted),
-            _ => (spec.images().clone(), Outcome::Healthy),
+            Intent::Observe => ([("app".into(), "v1".into())].into(), ReportOutcome::Observed),
+            Intent::Apply if self.told.is_empty() => (spec.images().clone(), ReportOutcome::Reverted),
+            _ => (spec.images().clone(), ReportOutcome::Healthy),
         };
         let workload =
             Some(WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() });

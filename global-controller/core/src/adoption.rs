@@ -68,7 +68,7 @@ pub(crate) fn adopt(state: &RolloutState, recovery: &Recovery, inputs: &Inputs) 
         if let Some(latest) = next.latest.as_mut() {
             settle(&mut next.header, &latest.run);
             latest.wave_end = reached(latest);
-            bear(&mut latest.run, latest.wave_end);
+            resolve_limits(&mut latest.run, latest.wave_end);
         }
     }
     if let Some(accepted) = next.header.accepted_revision.clone()
@@ -123,7 +123,7 @@ fn reached(latest: &Campaign) -> usize {
 
 /// Resolves the limits of an adopted run. After its end each member may be one that it has left behind, since nobody
 /// knows which were.
-fn bear(run: &mut Run, wave_end: usize) {
+fn resolve_limits(run: &mut Run, wave_end: usize) {
     raise_limits(run, wave_end);
     if run.is_over() {
         run.caught_up = run.caught_up.max(wave_end);
@@ -303,7 +303,7 @@ pub(crate) fn begin_member(state: &mut RolloutState, name: &str) {
     let member = members.remove(place);
     members.insert(latest.wave_end, member);
     latest.wave_end += 1;
-    bear(&mut latest.run, latest.wave_end);
+    resolve_limits(&mut latest.run, latest.wave_end);
 }
 
 /// Makes a member that has an assignment of the run that was accepted before the latest one, which was given up, one of

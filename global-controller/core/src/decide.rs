@@ -14,6 +14,7 @@ mod advance;
 mod assign;
 mod assignment;
 mod claims;
+mod clock;
 mod deletion;
 mod domains;
 mod draft;
@@ -51,7 +52,7 @@ pub fn decide(state: &RolloutState, inputs: &Inputs) -> Decision {
 pub enum News {
     /// Everything may be new.
     Everything,
-    /// The answers of these members' agents, and what the commit of the decision before has changed; nothing else.
+    /// The reports of these members' agents, and what the commit of the decision before has changed; nothing else.
     Reports(BTreeSet<String>),
 }
 
@@ -184,7 +185,7 @@ fn note(draft: &mut Draft<'_>) {
 
 /// Does what nothing stops, not even an invalid object: members that fail return, and a rollback goes on.
 fn watch(draft: &mut Draft<'_>) {
-    fit::hold_clock(draft, true);
+    clock::hold(draft, true);
     settle::settle(draft, Which::Latest);
     judge::judge(draft, Which::Latest);
     rollback::proceed(draft);

@@ -41,7 +41,7 @@ pub use curve::{AnsweredAsk, round_of};
 pub use due::{Ask, DueMeasurements, Whom, measurements_due};
 pub use heard::{AlertRule, HeardAlert, HeardAlerts, WatchdogRule};
 pub(crate) use judge::Judgement;
-pub use measure::{Answer, Measurement};
+pub use measure::{Measurement, QueryAnswer};
 pub use sample::{Basis, GateId, Sample, SampleKey, Samples};
 pub use sequential::{DropTest, Requests};
 pub(crate) use series::unfound;

@@ -19,7 +19,7 @@ pub struct HubFacts {
     pub accepted: u64,
     /// The finding that the hub went back, until a person accepts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rewound: Option<Rewound>,
+    pub rewound: Option<Rewind>,
     /// The places where the rollout changes something, as its specification says.
     #[serde(default)]
     pub places: Places,
@@ -41,7 +41,7 @@ pub struct HubMember {
 /// The finding that the hub was restored from an older backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Rewound {
+pub struct Rewind {
     /// The time since which that is known.
     pub since: Millis,
     /// The sign that shows it, in words: see [`went_back`].

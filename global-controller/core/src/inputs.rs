@@ -238,7 +238,7 @@ impl Inputs {
 
     /// The member's report, if it answers its committed assignment. One that answers an earlier assignment
     /// says nothing about the present one: its health is that of another revision.
-    pub fn answer(&self, member: &str) -> Option<(&RolloutAssignment, &RolloutAssignmentStatus)> {
+    pub fn report(&self, member: &str) -> Option<(&RolloutAssignment, &RolloutAssignmentStatus)> {
         let assignment = self.assignments.get(member)?;
         let report = self.reports.get(member)?;
         (report.fence == assignment.spec.fence).then_some((assignment, report))

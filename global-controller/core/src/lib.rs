@@ -54,14 +54,14 @@ pub use claims::{
 pub use decide::{Decider, News, decide};
 pub use decision::{Command, Decision, Event, EventKind, MAX_MEMBERS_PER_DECISION};
 pub use gates::{
-    About, Address, AddressError, AlertRule, Analysis, Answer, AnsweredAsk, Ask, Basis, Comparison, Condition,
-    DefaultRate, DropTest, DueMeasurements, Gate, GateDefaults, GateId, GateSettings, HeardAlert, HeardAlerts,
-    MAX_METRICS, MEMBER_MARK, Measurement, Metric, MissingSource, Origin, Pace, Query, RateRule, Requests, Rule,
+    About, Address, AddressError, AlertRule, Analysis, AnsweredAsk, Ask, Basis, Comparison, Condition, DefaultRate,
+    DropTest, DueMeasurements, Gate, GateDefaults, GateId, GateSettings, HeardAlert, HeardAlerts, MAX_METRICS,
+    MEMBER_MARK, Measurement, Metric, MissingSource, Origin, Pace, Query, QueryAnswer, RateRule, Requests, Rule,
     SUCCESS_RATE, SUCCESS_RATE_DROP, Sample, SampleKey, Samples, Template, TemplateError, WatchdogRule, Whom,
     measurements_due, round_of,
 };
 pub use history::{History, MAX_PAST_RUNS, PastRun};
-pub use hub::{HubFacts, HubMember, Rewound, SeenSpec, SpecHash, went_back};
+pub use hub::{HubFacts, HubMember, Rewind, SeenSpec, SpecHash, went_back};
 pub use inputs::{DesiredState, Inputs, MemberFacts, Reachability, Recovery};
 pub use lint::{lint, lint_assignments, lint_decision};
 pub use map::Map;

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 
 use crate::campaign::Which;
 use crate::returns::{Returns, Way};
-use crate::tally::{Place, Tally, current_answer, trouble, troubles_of_return};
+use crate::tally::{Place, Tally, current_report, trouble, troubles_of_return};
 use crate::{Inputs, MemberTrouble, RolloutState, ShortList};
 
 /// A rollout as it is looked at to tell people.
@@ -101,7 +101,7 @@ impl<'a> Picture<'a> {
         }
         let said = |name: &String| {
             let stage = campaign.stage_of(&self.state.members, name);
-            trouble(name, current_answer(&campaign.run, name, stage, self.inputs).map(|(_, report)| report))
+            trouble(name, current_report(&campaign.run, name, stage, self.inputs).map(|(_, report)| report))
         };
         ShortList { first: first.iter().map(said).collect(), total }
     }

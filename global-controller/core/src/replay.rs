@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use differences::differences;
 pub use inputs::InputsDiff;
 pub use map_diff::MapDiff;
-pub use replayer::{Outcome, Replayer};
+pub use replayer::{ReplayOutcome, Replayer};
 
 use crate::{Decision, Inputs, MemberRecord, RolloutState};
 

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::{
-    AssignedManifests, Intent, Outcome, Previous, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus,
+    AssignedManifests, Intent, Previous, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    RolloutAssignmentStatus,
 };
 
 use crate::roster::Roster;
@@ -120,12 +121,12 @@ fn way(name: &str, stage: MemberStage, deadline_millis: Millis, inputs: &Inputs)
     }
 }
 
-/// The member's answer to its return, of whichever run that is.
+/// The member's report about its return, of whichever run that is.
 pub(crate) fn return_answer<'a>(
     name: &str,
     inputs: &'a Inputs,
 ) -> Option<(&'a RolloutAssignment, &'a RolloutAssignmentStatus)> {
-    inputs.answer(name).filter(|(assignment, _)| assignment.spec.intent == Intent::Return)
+    inputs.report(name).filter(|(assignment, _)| assignment.spec.intent == Intent::Return)
 }
 
 /// Makes an assignment one that goes back: to the images before, of the containers that this rollout has set, or to
@@ -152,8 +153,8 @@ pub(crate) fn proves_return(
 ) -> bool {
     let Some(previous) = &record.previous else { return false };
     let as_healthy = match report.outcome {
-        Outcome::Healthy => true,
-        Outcome::Progressing | Outcome::PodDeletionByOwner => !previous.healthy,
+        ReportOutcome::Healthy => true,
+        ReportOutcome::Progressing | ReportOutcome::PodDeletionByOwner => !previous.healthy,
         _ => false,
     };
     as_healthy && says_applied(assignment, report)

@@ -54,7 +54,7 @@ pub struct Rollout {
     pub past_runs: usize,
 }
 
-/// The default of `past_runs`, also for records of older versions.
+/// The default of `past_runs`.
 fn default_past_runs() -> usize {
     DEFAULT_PAST_RUNS
 }
@@ -120,7 +120,7 @@ impl Default for FailureRules {
     }
 }
 
-/// The default of a limit: no members. Records of older versions, which have no such field, mean the same.
+/// The default of a limit: no members.
 fn none() -> IntOrPercent {
     IntOrPercent::Count(0)
 }

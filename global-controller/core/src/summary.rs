@@ -67,7 +67,7 @@ struct View<'a> {
 fn drifted(state: &RolloutState, inputs: &Inputs) -> Vec<MemberTrouble> {
     let settled = state.members.iter().filter(|(_, record)| !record.stage.owes_return());
     let heard = settled.filter(|(name, _)| inputs.is_heard(name));
-    let answers = heard.filter_map(|(name, _)| Some((name, inputs.answer(name)?.1)));
+    let answers = heard.filter_map(|(name, _)| Some((name, inputs.report(name)?.1)));
     answers.filter(|(_, report)| report.is_drift()).map(|(name, report)| trouble(name, Some(report))).collect()
 }
 

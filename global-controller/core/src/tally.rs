@@ -3,7 +3,7 @@
 //! Decisions, reasons for waiting and the status are all read from the same tally, so they can't disagree. It is kept
 //! up member by member.
 
-use crds::{FailureTolerance, Intent, Outcome, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{FailureTolerance, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus};
 
 use crate::returns::return_answer;
 use crate::roster::Roster;
@@ -263,27 +263,27 @@ fn place(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> (Plac
         }
         Reachability::Reachable => {}
     }
-    let outcome = current_answer(run, name, stage, inputs).map(|(_, report)| report.outcome);
+    let outcome = current_report(run, name, stage, inputs).map(|(_, report)| report.outcome);
     // Without its workload a member has nothing that could fail or return.
     let fails_at = fails_at(run, stage, record, (outcome, inputs.judging_since));
-    let fails_at = fails_at.filter(|_| outcome != Some(Outcome::WorkloadMissing));
+    let fails_at = fails_at.filter(|_| outcome != Some(ReportOutcome::WorkloadMissing));
     let failed = fails_at.is_some_and(|at| at <= now);
     let ready_at = record.ready_since.filter(|_| stage.is_in_flux());
     let ready_at = ready_at.map(|since| since + run.strategy.failure_rules.min_ready_millis()).filter(|at| *at > now);
     let due = fails_at.filter(|_| !failed).into_iter().chain(ready_at).min();
     let place = match (stage, outcome) {
         (MemberStage::Healthy { .. }, _) => Place::Evident,
-        (_, Some(Outcome::WorkloadMissing)) => Place::Missing,
+        (_, Some(ReportOutcome::WorkloadMissing)) => Place::Missing,
         (MemberStage::Applying { .. }, _) if failed => Place::Overdue,
         (MemberStage::Unhealthy { .. }, _) if failed => Place::Sick,
-        (_, Some(Outcome::Refused)) => Place::Refused,
-        (_, Some(Outcome::OwnedByGit)) => Place::OwnedByGit,
-        (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, Some(Outcome::PodDeletionByOwner)) => {
+        (_, Some(ReportOutcome::Refused)) => Place::Refused,
+        (_, Some(ReportOutcome::OwnedByGit)) => Place::OwnedByGit,
+        (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, Some(ReportOutcome::PodDeletionByOwner)) => {
             return (Place::AwaitingOwner, Weight { awaits_owner_again: again, ..weight }, due);
         }
         (MemberStage::Unhealthy { .. }, _) if record.ready_since.is_none() => Place::Unhealthy,
         (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, _) => Place::Applying,
-        (MemberStage::Observing, Some(Outcome::Observed)) => Place::Ready,
+        (MemberStage::Observing, Some(ReportOutcome::Observed)) => Place::Ready,
         (MemberStage::Observing, _) => Place::Unobserved,
         _ => Place::Unasked,
     };
@@ -326,15 +326,15 @@ fn fails_at(
     run: &Run,
     stage: MemberStage,
     record: &MemberRecord,
-    (outcome, judging_since): (Option<Outcome>, Millis),
+    (outcome, judging_since): (Option<ReportOutcome>, Millis),
 ) -> Option<Millis> {
     let at = match stage {
         // After the end only those fail who were not healthy in it yet.
         MemberStage::Unhealthy { .. } if run.is_over() || record.ready_since.is_some() => return None,
         MemberStage::Applying { .. } if run.is_over() && run.stage != Stage::Succeeded => return None,
         MemberStage::Applying { since } if outcome.is_some_and(fails_at_once) => return Some(since),
-        _ if matches!(outcome, Some(Outcome::PodDeletionByOwner | Outcome::OwnedByGit)) => return None,
-        // The answer that ends the owner's turn is not noted yet.
+        _ if matches!(outcome, Some(ReportOutcome::PodDeletionByOwner | ReportOutcome::OwnedByGit)) => return None,
+        // The report that ends the owner's turn is not noted yet.
         _ if record.awaits_owner && outcome.is_some() => return None,
         MemberStage::Applying { since } => {
             let began = if outcome.is_some() { since } else { since.max(judging_since) };
@@ -353,35 +353,35 @@ fn fails_at(
 /// The time at which a member fails that is not healthy by then, by what is known now.
 pub(crate) fn fails_unless_healthy(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> Option<Millis> {
     let stage = run.stage_of(record);
-    let outcome = current_answer(run, name, stage, inputs).map(|(_, report)| report.outcome);
+    let outcome = current_report(run, name, stage, inputs).map(|(_, report)| report.outcome);
     fails_at(run, stage, record, (outcome, inputs.judging_since))
 }
 
 /// True if the agent does nothing any more that could make a member healthy which never was.
-fn fails_at_once(outcome: Outcome) -> bool {
-    matches!(outcome, Outcome::Reverted | Outcome::Contended)
+fn fails_at_once(outcome: ReportOutcome) -> bool {
+    matches!(outcome, ReportOutcome::Reverted | ReportOutcome::Contended)
 }
 
-/// The member's answer to the assignment that its stage speaks of. One to an assignment of another run,
-/// revision or intent is no answer.
-pub(crate) fn current_answer<'a>(
+/// The member's report about the assignment that its stage speaks of. One about an assignment of another run,
+/// revision or intent doesn't count.
+pub(crate) fn current_report<'a>(
     run: &Run,
     name: &str,
     stage: MemberStage,
     inputs: &'a Inputs,
 ) -> Option<(&'a RolloutAssignment, &'a RolloutAssignmentStatus)> {
-    let (assignment, report) = inputs.answer(name)?;
+    let (assignment, report) = inputs.report(name)?;
     let spec = &assignment.spec;
     let intent = if stage.is_assigned() { Intent::Apply } else { Intent::Observe };
     let meant = spec.intent == intent && spec.rollout.run == run.number && spec.revision == run.revision;
-    let complete = report.outcome != Outcome::Observed || report.workload.is_some();
+    let complete = report.outcome != ReportOutcome::Observed || report.workload.is_some();
     (meant && complete).then_some((assignment, report))
 }
 
 /// True if a report proves health at the revision: the agent says so, having seen the workload's own status of the
 /// present generation, with the images assigned.
 pub(crate) fn proves_health(assignment: &RolloutAssignment, report: &RolloutAssignmentStatus) -> bool {
-    report.outcome == Outcome::Healthy && says_applied(assignment, report)
+    report.outcome == ReportOutcome::Healthy && says_applied(assignment, report)
 }
 
 /// True if a report says that what is assigned is there: by its hash, and by what was seen.
@@ -391,7 +391,7 @@ pub(crate) fn says_applied(assignment: &RolloutAssignment, report: &RolloutAssig
     applied && report.workload.as_ref().is_some_and(|workload| spec.may_be(workload))
 }
 
-/// Members on their way back, with the answers of their agents.
+/// Members on their way back, with the reports of their agents.
 pub(crate) fn troubles_of_return<'n>(
     names: impl IntoIterator<Item = &'n String>,
     inputs: &Inputs,

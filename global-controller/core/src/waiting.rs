@@ -7,7 +7,7 @@ mod short_list;
 
 use std::collections::BTreeMap;
 
-use crds::{Outcome, Revision, Verdict, WaitingOnStatus, time_from_millis};
+use crds::{ReportOutcome, Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 pub(crate) use choose::catch_up_hold;
 pub use choose::waiting_on;
@@ -328,7 +328,7 @@ pub struct MemberTrouble {
     /// The member.
     pub name: String,
     /// The agent's answer to the present assignment, if there is one yet.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<ReportOutcome>,
     /// The agent's message, may be empty.
     pub message: String,
     /// The cause of the member's wait or failure, in the words of whoever keeps it from going on; may be empty.

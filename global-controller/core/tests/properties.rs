@@ -7,10 +7,10 @@ mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{ActionKind, GateMode, Intent, Outcome};
+use crds::{ActionKind, GateMode, Intent, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
-use rollout_core::{Answer, MemberStage, Reachability, Stage, TouchState, WaitingOn};
+use rollout_core::{MemberStage, QueryAnswer, Reachability, Stage, TouchState, WaitingOn};
 
 use world::measures::{configured, of_thousand, one, silence};
 use world::stories::{config, image, name, one_of};
@@ -24,7 +24,7 @@ enum Happening {
     /// The agent does as it is told, and the report is lost.
     ObeyUnheard(usize),
     /// The agent says this, whatever it was told.
-    Say(usize, Outcome),
+    Say(usize, ReportOutcome),
     /// The report that the agent gave before this one arrives again.
     Repeat(usize),
     /// All agents do as they are told.
@@ -60,7 +60,7 @@ enum Happening {
     Analysis(Option<String>),
     /// The answers that Prometheus gives from now on about a member, or, without a member, about what is measured once
     /// for all.
-    Prometheus(Option<usize>, Vec<Answer>),
+    Prometheus(Option<usize>, Vec<QueryAnswer>),
     /// All measurements that are due are taken.
     Measure,
     /// Another rollout takes the claim on a member, if it is free.
@@ -132,14 +132,14 @@ fn analysis() -> impl Strategy<Value = Option<String>> {
 
 /// Answers of Prometheus: well, bad, nothing, and no answer. Each fits a success rate; to a single query it is the
 /// wrong number of answers.
-fn said_by_prometheus() -> impl Strategy<Value = Vec<Answer>> {
+fn said_by_prometheus() -> impl Strategy<Value = Vec<QueryAnswer>> {
     select(vec![
         of_thousand(1000.0),
         of_thousand(1000.0),
         of_thousand(1000.0),
         of_thousand(500.0),
         silence(),
-        vec![Answer::Failed("timeout".to_owned()); 2],
+        vec![QueryAnswer::Failed("timeout".to_owned()); 2],
         one(0.0),
         one(2.0),
     ])
@@ -190,19 +190,19 @@ fn happening(count: usize) -> impl Strategy<Value = Happening> {
     use Happening::*;
     let member = 0..count;
     let said = select(vec![
-        Outcome::Accepted,
-        Outcome::Observed,
-        Outcome::Progressing,
-        Outcome::PodDeletionByOwner,
-        Outcome::Healthy,
-        Outcome::PreviousChanged,
-        Outcome::WorkloadMissing,
-        Outcome::Refused,
-        Outcome::Withdrawn,
-        Outcome::Reverted,
-        Outcome::Drifted,
-        Outcome::Contended,
-        Outcome::OwnedByGit,
+        ReportOutcome::Accepted,
+        ReportOutcome::Observed,
+        ReportOutcome::Progressing,
+        ReportOutcome::PodDeletionByOwner,
+        ReportOutcome::Healthy,
+        ReportOutcome::PreviousChanged,
+        ReportOutcome::WorkloadMissing,
+        ReportOutcome::Refused,
+        ReportOutcome::Withdrawn,
+        ReportOutcome::Reverted,
+        ReportOutcome::Drifted,
+        ReportOutcome::Contended,
+        ReportOutcome::OwnedByGit,
     ]);
     let reach = select(vec![Reachability::Reachable, Reachability::Unreachable, Reachability::Unknown]);
     prop_oneof![
@@ -396,7 +396,7 @@ impl Story {
         let applied = world.assignments[member].spec.intent == Intent::Apply
             && matches!(
                 world.reports[member].outcome,
-                Outcome::Healthy | Outcome::Progressing | Outcome::PodDeletionByOwner
+                ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::PodDeletionByOwner
             );
         if let (true, Some(before)) = (applied, before) {
             self.first.entry(member.to_owned()).or_insert(before);
@@ -812,7 +812,7 @@ fn mass_happening(count: usize) -> impl Strategy<Value = Vec<Happening>> {
         1 => some.clone().prop_map(|some| some.map(|member| Happening::Relabel(member, true)).collect()),
         1 => some.clone().prop_map(|some| some.map(Happening::Leave).collect()),
         1 => some.clone().prop_map(|some| some.map(Happening::Join).collect()),
-        1 => some.clone().prop_map(|some| some.map(|member| Happening::Say(member, Outcome::Progressing)).collect()),
+        1 => some.clone().prop_map(|some| some.map(|member| Happening::Say(member, ReportOutcome::Progressing)).collect()),
         1 => some.prop_map(|some| some.map(Happening::Meddle).collect()),
         4 => Just(vec![Happening::ObeyAll]),
         2 => Just(vec![Happening::Wake]),

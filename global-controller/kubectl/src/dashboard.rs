@@ -1,8 +1,8 @@
 //! The command `dashboard`: the page on the user's own machine, with buttons that work with the user's own rights.
 //!
-//! A small server on loopback passes everything on to a controller, through the hub's API server, except what the buttons
-//! want: that it does itself, with the kubeconfig. Other people on this machine, and other pages in the browser, must not
-//! get at it: the printed address has a secret that the browser swaps for a cookie.
+//! A small server on loopback passes requests on to a controller, through the hub's API server. Only the actions of
+//! buttons it performs itself, with the kubeconfig. Other people on this machine, and other pages in the browser, must
+//! not get at it: the printed address has a secret that the browser swaps for a cookie.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -24,9 +24,9 @@ use crate::arguments::{Connection, Controller};
 use crate::controller::client;
 use crate::reach::{ControllerAddress, reach};
 
-/// The pause before another way is tried when the pod behind the present one is gone.
+/// The pause before another port-forward is tried when the pod behind the present one is gone.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The port of the page wherever it is free: a link that one person copies then works for another.
+/// The default port: with it a link to a run also works for a colleague who runs this command.
 const USUAL_PORT: u16 = 8780;
 /// Name of the cookie that this user's browser has.
 const COOKIE: &str = "rollout-page";
@@ -96,15 +96,19 @@ fn secret() -> Result<String> {
 /// Swaps the secret of the address for a cookie, so that it is in no address from then on.
 async fn open(State(server): State<Server>, Path(secret): Path<String>) -> Response {
     if secret != *server.secret {
-        return (StatusCode::FORBIDDEN, "this address is of another time: run the command again").into_response();
+        return (
+            StatusCode::FORBIDDEN,
+            "this link is from an earlier start: use the one that the running command has printed",
+        )
+            .into_response();
     }
-    // A link in a chat must open the page. Other sites still can't read it, or press a button.
+    // Lax and not Strict, so that links from other sites work. These still can't read the page, or press a button.
     let cookie = format!("{COOKIE}={secret}; Path=/; HttpOnly; SameSite=Lax");
     ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
 }
 
-/// Lets in only the browser that came by the printed address, and only under an address of this machine: another
-/// name that leads here is somebody's trick.
+/// Lets in only the browser that came by the printed address. Any `Host` but this machine is refused, against DNS
+/// rebinding.
 async fn guard(State(server): State<Server>, request: Request, next: Next) -> Response {
     let is_ours = |host: &str| {
         [format!("127.0.0.1:{}", server.port), format!("localhost:{}", server.port)].contains(&host.to_owned())
@@ -122,7 +126,7 @@ fn cookie(headers: &HeaderMap) -> Option<&str> {
     all.flat_map(|line| line.split(';')).find_map(|one| one.trim().strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
-/// Everything else is the controller's. It gets none of what the browser knows of this server.
+/// Passes a request on to the controller, without its cookies and its `Host`.
 async fn pass_on(State(server): State<Server>, mut request: Request) -> Response {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
     let client = server.controller.read().unwrap_or_else(PoisonError::into_inner).clone();

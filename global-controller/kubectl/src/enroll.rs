@@ -28,6 +28,8 @@ use crate::kubectl::{MISSING, kubectl, printed, run_with_input};
 pub(crate) const AGENT: &str = include_str!("../../../deploy/member/install.yaml");
 /// The agent, as kubectl names it.
 const DAEMON_SET: &str = "daemonset/cluster-agent";
+/// The annotation of the pods that this command brings, with a hash of their token.
+const ENROLMENT_ANNOTATION: &str = "rollout.example.com/enrolment";
 /// Name of the controller's Service.
 const SERVICE: &str = "global-controller";
 /// Life of a token: the time to bring what is printed to a cluster.
@@ -73,7 +75,7 @@ pub(crate) async fn run(hub: &Hub, connection: &Connection, newcomer: &Newcomer)
         // Its pods read where the hub is when they start.
         in_member(&member, &["--namespace", namespace, "rollout", "restart", DAEMON_SET]).await?;
         println!(
-            "{name}: the agent is managed by {manager} and stays as it is; it restarts, and joins {}",
+            "{name}: the agent is managed by {manager} and stays as it is, with its image; it restarts, and joins {}",
             join.address
         );
     } else if newcomer.no_agent {
@@ -251,7 +253,7 @@ fn agent(namespace: &str, image: &str, token: &str) -> Result<Vec<Value>> {
     let daemon_set = objects.iter_mut().find(|object| object["kind"] == "DaemonSet");
     let template = &mut daemon_set.context("the agent's manifests have no DaemonSet")?["spec"]["template"];
     template["spec"]["containers"][0]["image"] = json!(image);
-    template["metadata"]["annotations"]["rollout.example.com/enrolment"] = json!(short_sha256(token));
+    template["metadata"]["annotations"][ENROLMENT_ANNOTATION] = json!(short_sha256(token));
     Ok(objects)
 }
 
@@ -277,9 +279,13 @@ pub(crate) async fn other_manager(member: &Connection, namespace: &str) -> Resul
 
 fn manager_of(daemon_set: &Value) -> Option<String> {
     let metadata = &daemon_set["metadata"];
+    // The manifests that this command prints are applied by kubectl.
+    let is_enrolled = daemon_set["spec"]["template"]["metadata"]["annotations"].get(ENROLMENT_ANNOTATION).is_some();
+    let ours: &[&str] =
+        if is_enrolled { &[FIELD_MANAGER, "kubectl", "kubectl-client-side-apply"] } else { &[FIELD_MANAGER] };
     let entries = metadata["managedFields"].as_array().into_iter().flatten();
     let of_pods = entries.filter(|entry| entry.pointer("/fieldsV1/f:spec/f:template/f:spec").is_some());
-    let other = of_pods.filter_map(|entry| entry["manager"].as_str()).find(|manager| *manager != FIELD_MANAGER);
+    let other = of_pods.filter_map(|entry| entry["manager"].as_str()).find(|manager| !ours.contains(manager));
     metadata["labels"]["app.kubernetes.io/managed-by"].as_str().or(other).map(crate::output::on_a_line)
 }
 

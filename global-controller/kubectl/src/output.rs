@@ -72,7 +72,7 @@ async fn all(hub: &Hub) -> Result<Vec<ClusterScopeRollout>> {
 /// Reads one rollout; the error names it, and where to look.
 fn read(object: &RawValue) -> Result<ClusterScopeRollout> {
     #[derive(Deserialize)]
-    struct Named {
+    struct NamedObject {
         metadata: Metadata,
     }
     #[derive(Deserialize)]
@@ -81,7 +81,7 @@ fn read(object: &RawValue) -> Result<ClusterScopeRollout> {
     }
     serde_json::from_str(object.get()).map_err(|error| {
         let name =
-            serde_json::from_str(object.get()).map_or_else(|_| String::new(), |Named { metadata }| metadata.name);
+            serde_json::from_str(object.get()).map_or_else(|_| String::new(), |NamedObject { metadata }| metadata.name);
         anyhow!("rollout \"{name}\" is left out, as it can't be read ({error}): see kubectl describe csro {name}")
     })
 }

@@ -1,5 +1,5 @@
 //! A rollout as a tree for people who watch it: its steps, what the present one waits for, and members that need attention.
-//! Pure.
+//! No I/O.
 
 use crds::{Approval, ClusterScopeRollout, ClusterScopeRolloutStatus, Counts, Phase, Step};
 use jiff::Timestamp;

@@ -25,6 +25,8 @@ use crate::tree::{self, Style};
 const REDRAW_EVERY: Duration = Duration::from_secs(1);
 /// Columns and lines of a terminal that doesn't tell them.
 const SIZE: (usize, usize) = (120, 40);
+/// The reasons for waiting that say that a specification is refused.
+const REFUSALS: [&str; 2] = ["Invalid", "PayloadTooLarge"];
 /// The exit code when a rollout has not ended in time, as of an action without outcome.
 const UNDECIDED: u8 = 3;
 
@@ -132,7 +134,7 @@ fn end_of(rollout: &ClusterScopeRollout) -> Option<ExitCode> {
     let status = rollout.status.as_ref()?;
     let is_present = Some(status.observed_generation) == rollout.metadata.generation;
     // The phase of an invalid specification is that of the run before it.
-    let is_refused = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Invalid");
+    let is_refused = status.waiting_on.as_ref().is_some_and(|waiting| REFUSALS.contains(&waiting.reason.as_str()));
     match status.phase.filter(|_| is_present)? {
         _ if is_refused => Some(ExitCode::FAILURE),
         Phase::Succeeded => Some(ExitCode::SUCCESS),
@@ -209,7 +211,7 @@ mod tests {
         };
         let end = |phase: &str, observed: i64| end_waiting(phase, observed, "Owed");
         assert_eq!(end_waiting("Succeeded", 3, "Invalid"), Some(false), "that was the change before");
-        assert_eq!(end_waiting("Pending", 3, "Invalid"), Some(false));
+        assert_eq!(end_waiting("Pending", 3, "PayloadTooLarge"), Some(false));
         assert_eq!(end("Succeeded", 3), Some(true));
         assert_eq!(end("RolledBack", 3), Some(false));
         assert_eq!(end("Succeeded", 2), None, "that was the change before");

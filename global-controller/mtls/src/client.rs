@@ -95,7 +95,7 @@ fn built(mut config: ClientConfig, proxy: Option<&str>) -> Result<reqwest::Clien
 #[derive(Debug)]
 struct WantedServer {
     role: Role,
-    /// Its name; none: any of the role.
+    /// The server's name; none: any of the role.
     name: Option<String>,
 }
 

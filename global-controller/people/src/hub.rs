@@ -81,7 +81,8 @@ impl Hub {
         let review = answer(reviews.create(&PostParams::default(), &question)).await?;
         let mut named = BTreeSet::new();
         for rule in review.status.map(|status| status.resource_rules).unwrap_or_default() {
-            if rule.resources.iter().flatten().any(|resource| resource == "clusterscoperollouts") {
+            let (groups, resources) = (rule.api_groups.unwrap_or_default(), rule.resources.unwrap_or_default());
+            if covers(&rule.verbs, "get") && covers(&groups, GROUP) && covers(&resources, "clusterscoperollouts") {
                 named.extend(rule.resource_names.unwrap_or_default());
             }
         }
@@ -144,6 +145,11 @@ impl Hub {
         let user = review.status.and_then(|status| status.user_info);
         user.and_then(|user| user.username).context("the API server does not say who you are")
     }
+}
+
+/// True if a list of an RBAC rule has a word, or stands for all.
+fn covers(list: &[String], word: &str) -> bool {
+    list.iter().any(|one| one == word || one == "*")
 }
 
 /// Waits for an answer of the API server; what it refuses is said in its own words.

@@ -22,7 +22,7 @@ pub type Labels = BTreeMap<String, String>;
 
 /// The answer to an instant query.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum PrometheusAnswer {
     /// Series, perhaps none, in the order of their labels. Values may be NaN or infinite.
     Vector(Vec<(Labels, f64)>),
     /// A single number without labels; may be NaN or infinite.
@@ -104,7 +104,7 @@ impl Failure {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// The answer about one moment; or a failure, which is the answer for all.
-    Now(Answer),
+    Now(PrometheusAnswer),
     /// The answer about several moments: series, each with its values and their times, in milliseconds since the Unix
     /// epoch.
     Over(Vec<(Labels, Vec<(i64, f64)>)>),
@@ -113,24 +113,24 @@ pub enum Reply {
 impl Reply {
     /// The reply that there is no answer.
     pub fn failed(failure: Failure) -> Self {
-        Self::Now(Answer::Failed(failure))
+        Self::Now(PrometheusAnswer::Failed(failure))
     }
 
     /// The answer for each of the moments that were asked about.
-    pub fn at(self, about: Moments) -> Vec<Answer> {
+    pub fn at(self, about: Moments) -> Vec<PrometheusAnswer> {
         let moments = about.all();
-        let all = |failure: Failure| vec![Answer::Failed(failure); moments.len()];
+        let all = |failure: Failure| vec![PrometheusAnswer::Failed(failure); moments.len()];
         match (about, self) {
             (Moments::At(_), Self::Now(answer)) => vec![answer],
             (Moments::At(_), Self::Over(_)) => {
                 all(Failure::BadQuery("it yields ranges, not one value a series".to_owned()))
             }
-            (Moments::Each { .. }, Self::Now(Answer::Failed(failure))) => all(failure),
+            (Moments::Each { .. }, Self::Now(PrometheusAnswer::Failed(failure))) => all(failure),
             (Moments::Each { .. }, Self::Now(_)) => {
                 all(Failure::NotUnderstood("one moment where several were asked about".to_owned()))
             }
             (Moments::Each { .. }, Self::Over(series)) => {
-                vectors(&moments, series).into_iter().map(Answer::Vector).collect()
+                vectors(&moments, series).into_iter().map(PrometheusAnswer::Vector).collect()
             }
         }
     }
@@ -241,9 +241,9 @@ fn of_data(result: PromqlResult) -> Reply {
         Data::Vector(series) => {
             let mut series: Vec<_> = series.into_iter().map(of_series).collect();
             series.sort_by(|(one, _), (other, _)| one.cmp(other));
-            Reply::Now(Answer::Vector(series))
+            Reply::Now(PrometheusAnswer::Vector(series))
         }
-        Data::Scalar(sample) => Reply::Now(Answer::Scalar(sample.value())),
+        Data::Scalar(sample) => Reply::Now(PrometheusAnswer::Scalar(sample.value())),
         Data::Matrix(series) => Reply::Over(series.into_iter().map(of_range).collect()),
     }
 }
@@ -299,7 +299,7 @@ mod tests {
 
     fn failed(status: u16, body: &str) -> (Failure, Health) {
         match interpret(status, body.as_bytes()) {
-            (Reply::Now(Answer::Failed(failure)), health) => (failure, health),
+            (Reply::Now(PrometheusAnswer::Failed(failure)), health) => (failure, health),
             (reply, _) => panic!("{reply:?}"),
         }
     }
@@ -309,9 +309,9 @@ mod tests {
         let (answer, health) =
             vector(r#"{"metric":{"cluster":"b"},"value":[1.5,"0.25"]},{"metric":{"cluster":"a"},"value":[1.5,"1"]}"#);
         let of = |cluster: &str| Labels::from([("cluster".to_owned(), cluster.to_owned())]);
-        assert_eq!(answer, Reply::Now(Answer::Vector(vec![(of("a"), 1.0), (of("b"), 0.25)])));
+        assert_eq!(answer, Reply::Now(PrometheusAnswer::Vector(vec![(of("a"), 1.0), (of("b"), 0.25)])));
         assert_eq!(health, Health::Well);
-        assert_eq!(vector("").0, Reply::Now(Answer::Vector(Vec::new())));
+        assert_eq!(vector("").0, Reply::Now(PrometheusAnswer::Vector(Vec::new())));
     }
 
     #[test]
@@ -319,11 +319,13 @@ mod tests {
         let body = r#"{"status":"success","data":{"resultType":"matrix","result":[{"metric":{},"values":[[1,"2"],[61,"3"]]}]}}"#;
         let (reply, _) = interpret(200, body.as_bytes());
         let about = Moments::Each { first: 1_000, step: 30_000, count: 3 };
-        let of = |value: Option<f64>| Answer::Vector(value.map(|value| (Labels::new(), value)).into_iter().collect());
+        let of = |value: Option<f64>| {
+            PrometheusAnswer::Vector(value.map(|value| (Labels::new(), value)).into_iter().collect())
+        };
         assert_eq!(reply.clone().at(about), [of(Some(2.0)), of(None), of(Some(3.0))]);
-        assert!(matches!(reply.at(Moments::At(1_000)).as_slice(), [Answer::Failed(Failure::BadQuery(_))]));
+        assert!(matches!(reply.at(Moments::At(1_000)).as_slice(), [PrometheusAnswer::Failed(Failure::BadQuery(_))]));
         let failed = Reply::failed(Failure::Timeout).at(about);
-        assert_eq!(failed, vec![Answer::Failed(Failure::Timeout); 3]);
+        assert_eq!(failed, vec![PrometheusAnswer::Failed(Failure::Timeout); 3]);
     }
 
     #[test]
@@ -359,7 +361,7 @@ mod tests {
             r#""warnings":null,"isPartial":false,"stats":{"seriesFetched":"1"}"#.to_owned(),
         ] {
             let body = format!(r#"{{"status":"success","data":{{"resultType":"scalar","result":[1,"2"]}},{more}}}"#);
-            assert_eq!(interpret(200, body.as_bytes()).0, Reply::Now(Answer::Scalar(2.0)), "{body}");
+            assert_eq!(interpret(200, body.as_bytes()).0, Reply::Now(PrometheusAnswer::Scalar(2.0)), "{body}");
         }
     }
 
@@ -367,10 +369,12 @@ mod tests {
     fn numbers_that_are_none_stay_what_they_are() {
         for (text, wanted) in [("+Inf", f64::INFINITY), ("-Inf", f64::NEG_INFINITY)] {
             let (answer, _) = vector(&format!(r#"{{"metric":{{}},"value":[1,"{text}"]}}"#));
-            assert_eq!(answer, Reply::Now(Answer::Vector(vec![(Labels::new(), wanted)])));
+            assert_eq!(answer, Reply::Now(PrometheusAnswer::Vector(vec![(Labels::new(), wanted)])));
         }
         let body = r#"{"status":"success","data":{"resultType":"scalar","result":[1,"NaN"]}}"#;
-        assert!(matches!(interpret(200, body.as_bytes()).0, Reply::Now(Answer::Scalar(value)) if value.is_nan()));
+        assert!(
+            matches!(interpret(200, body.as_bytes()).0, Reply::Now(PrometheusAnswer::Scalar(value)) if value.is_nan())
+        );
     }
 
     #[test]

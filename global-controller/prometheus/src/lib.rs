@@ -6,5 +6,5 @@
 mod answer;
 mod exchange;
 
-pub use answer::{Answer, Failure, Health, JudgedReply, Labels, Reply, interpret, with_causes};
+pub use answer::{Failure, Health, JudgedReply, Labels, PrometheusAnswer, Reply, interpret, with_causes};
 pub use exchange::{Moments, Question, ask};

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 struct Agent {
     /// The generations of the assignments that it got.
     got: Arc<Mutex<Vec<i64>>>,
-    /// Its next answers; then it takes everything.
+    /// The agent's next answers; then it takes everything.
     answers: Arc<Mutex<VecDeque<StatusCode>>>,
 }
 
@@ -98,7 +98,7 @@ async fn semantics_41_nothing_of_an_earlier_epoch_is_posted_nor_what_was_answere
     replica.pictures.change_hub(|hub| hub.put(MemberCluster::new("m1", serde_json::from_value(spec).unwrap())));
     let pusher = tokio::spawn(run(Arc::clone(&replica.world), Arc::new(|_| Ok(reqwest::Client::new())), stop.clone()));
     tokio::task::yield_now().await;
-    replica.pictures.bus.send(crate::bus::Change::Everything);
+    replica.pictures.bus.send(crate::bus::Notice::Everything);
     assert_eq!(next.after(0).await, [0; 0]);
     stop.cancel();
     pusher.await.unwrap();

@@ -1,4 +1,4 @@
-//! The alerts that one receiver has taken, and so those that it is to be told next. Pure: time is an argument.
+//! The alerts that were delivered to one receiver, and those to be sent next. No I/O: time is an argument.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::time::Instant;
 
 use super::AlertBatch;
 
-/// The time for which it is repeated that an alert is over: an Alertmanager that is started anew may not have got to
-/// telling anybody. Prometheus does so for as long.
+/// The time for which a resolved alert is sent again, in case Alertmanager has restarted before it notified anybody.
+/// Prometheus does the same.
 const REPEATED_FOR: Millis = 15 * 60 * 1000;
 
 type Labels = BTreeMap<String, String>;
 
-/// The alerts that one receiver has taken. Bounded by what there is to tell.
+/// The alerts that were delivered to one receiver: at most one entry for each present alert.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     taken: HashMap<Labels, Receipt>,
@@ -28,8 +28,7 @@ struct Receipt {
 }
 
 impl Outbox {
-    /// The alerts that are to be told now: those that the receiver has not taken yet as they are, and those to be
-    /// repeated.
+    /// The alerts to be sent now: those that were not delivered as they are, and those to be repeated.
     pub fn due<'a>(&self, told: &'a AlertBatch, now: Instant, now_millis: Millis) -> Vec<&'a Alert> {
         let is_due = |alert: &&Alert| self.due_at(alert, told.resend, now_millis, now).is_some_and(|at| at <= now);
         told.alerts.iter().filter(is_due).collect()
@@ -40,7 +39,7 @@ impl Outbox {
         told.alerts.iter().filter_map(|alert| self.due_at(alert, told.resend, now_millis, now)).min()
     }
 
-    /// The time at which an alert is due; none if the receiver has taken it for good.
+    /// The time at which an alert is due; none if it needn't be sent again.
     fn due_at(&self, alert: &Alert, resend: Duration, now_millis: Millis, now: Instant) -> Option<Instant> {
         match self.taken.get(&alert.labels) {
             Some(taken) if (taken.since, taken.until) == (alert.since, alert.until) => {
@@ -51,14 +50,14 @@ impl Outbox {
         }
     }
 
-    /// Notes that the receiver has taken these alerts.
+    /// Notes that these alerts were delivered.
     pub fn take(&mut self, alerts: &[&Alert], at: Instant) {
         for alert in alerts {
             self.taken.insert(alert.labels.clone(), Receipt { since: alert.since, until: alert.until, at });
         }
     }
 
-    /// Forgets what is told no longer.
+    /// Drops the entries of alerts that are no longer among the present ones.
     pub fn keep_only(&mut self, told: &AlertBatch) {
         let labels: BTreeSet<&Labels> = told.alerts.iter().map(|alert| &alert.labels).collect();
         self.taken.retain(|taken, _| labels.contains(taken));

@@ -1,6 +1,6 @@
 //! The events that an open page gets while hub, store and leader change.
 
-use crds::{Fence, Outcome, Report, RolloutAssignmentStatus, WorkloadObservation};
+use crds::{Fence, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ impl Page {
         let spec = self.pictures.mirror().assignment("m000", "checkout").unwrap().spec.clone();
         let status = RolloutAssignmentStatus {
             fence: spec.fence,
-            outcome: Outcome::Healthy,
+            outcome: ReportOutcome::Healthy,
             message: message.to_owned(),
             workload: Some(WorkloadObservation { images: [("app".into(), "v2".into())].into(), ..Default::default() }),
             ..RolloutAssignmentStatus::default()

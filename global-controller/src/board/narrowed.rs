@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt as _};
+use tokio::time::Instant;
 
 use super::{Board, ClusterView, Removal, TIME_EVERY, Time, Update, Views};
 use crate::clock;
@@ -47,8 +48,12 @@ impl Board {
     fn changes(&self, told: &Views, views: &Views) -> Vec<Update> {
         let mut updates = differences(("rollout", "rollout-removed"), &told.rollouts, &views.rollouts);
         updates.extend(differences(("cluster", "cluster-removed"), &told.clusters, &views.clusters));
-        let ages = self.aged(views).into_iter().filter_map(|view| Some((view.name, view.last_heartbeat_age_millis?)));
-        let time = Time { now: clock::now_millis(), leader: self.leader(), heartbeat_age_millis: ages.collect() };
+        let (now, presence) = (Instant::now(), self.pictures.presence());
+        let ages =
+            views.clusters.keys().filter_map(|name| Some((name.clone(), clock::millis(presence.age(name, now)?))));
+        let heartbeat_age_millis = ages.collect();
+        drop(presence);
+        let time = Time { now: clock::now_millis(), leader: self.leader(), heartbeat_age_millis };
         updates.push(Update::new("time", &time));
         updates
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::{
-    AgentInfo, ClusterStatus, Counts, GateStatus, Outcome, Payload, Phase, Revision, RolloutAssignmentSpec,
+    AgentInfo, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision, RolloutAssignmentSpec,
     WaitingOnStatus, WorkloadKind, WorkloadObservation, WorkloadPayload,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -103,7 +103,7 @@ pub(crate) struct WorkloadView {
     /// The images of the workload's containers, as last reported; null: never.
     pub images: Option<BTreeMap<String, String>>,
     /// The agent's answer to the present assignment; null: none yet.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<ReportOutcome>,
     /// True if the workload is healthy although a partition keeps pods of an older template.
     pub partial: bool,
     pub message: String,

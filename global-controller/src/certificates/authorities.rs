@@ -1,4 +1,4 @@
-//! The authorities of one role, and which of them signs. Pure.
+//! The authorities of one role, and which of them signs. No I/O.
 //!
 //! An authority gets a successor long before it ends. At first the successor is only trusted: it signs when everybody
 //! has heard of it. Everybody hears of it within the life of a certificate, since each renewal brings the authorities.

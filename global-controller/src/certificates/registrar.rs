@@ -1,4 +1,4 @@
-//! The controller as the authority of replicas and members. Client required.
+//! The controller as the authority of replicas and members. Does I/O.
 //!
 //! The authorities' keys lie in two Secrets of the hub, which only the controllers can read. Every replica keeps them in
 //! order, signs its own certificate, and those of members that ask.

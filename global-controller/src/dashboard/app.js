@@ -560,7 +560,8 @@ function noteView() {
   const view = new URLSearchParams();
   if (byId("filter").value) view.set("filter", byId("filter").value);
   if (byId("attention-only").checked) view.set("attention", "1");
-  if (byId("group-by").value) view.set("group", byId("group-by").value);
+  view.set("group", byId("group-by").value);
+  byId("back").href = `#${view}`;
   history.replaceState(null, "", `#${view}`);
   drawSoon();
 }
@@ -568,6 +569,7 @@ function noteView() {
 function takeView() {
   const view = new URLSearchParams(location.hash.slice(1));
   if (view.has("run")) return;
+  byId("back").href = `#${view}`;
   byId("filter").value = view.get("filter") ?? "";
   byId("attention-only").checked = view.has("attention");
   if (view.has("group")) groupBy(view.get("group"));

@@ -128,6 +128,7 @@ function markWaves(chart, waves, stroke) {
   pen.fillStyle = stroke;
   pen.setLineDash([2, 3]);
   pen.textAlign = "left";
+  let [line, freeFrom] = [0, -Infinity];
   for (const { at, label } of waves) {
     const x = Math.round(chart.valToPos(at / 1000, "x", true));
     if (x < box.left || x > box.left + box.width) continue;
@@ -135,7 +136,10 @@ function markWaves(chart, waves, stroke) {
     pen.moveTo(x, box.top);
     pen.lineTo(x, box.top + box.height);
     pen.stroke();
-    pen.fillText(label, x + 4, box.top + 12);
+    // Waves that follow each other closely get a line each, from the bottom up: good values lie at the top.
+    line = x < freeFrom ? (line + 1) % 4 : 0;
+    freeFrom = x + pen.measureText(label).width + 8;
+    pen.fillText(label, x + 4, box.top + box.height - (20 + 14 * line) * devicePixelRatio);
   }
   pen.restore();
 }

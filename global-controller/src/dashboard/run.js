@@ -16,8 +16,8 @@ const STAGES = {
   RollingBack: { tone: "bad", text: "going back" },
 };
 const OUTCOMES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "calm", Abandoned: "calm" };
-// Events that are the doing of a person, as their messages say by whom.
-const PEOPLE = new Set(["Approved", "Aborted", "Retried", "Resumed", "HubAccepted"]);
+// Events that are the doing of a person; the messages of actions say whose.
+const PEOPLE = new Set(["Approved", "Aborted", "Retried", "Paused", "Resumed", "HubAccepted"]);
 
 let timer = null;
 
@@ -101,7 +101,7 @@ function segments(decisions, [started, end]) {
   const found = [];
   for (const { at, step, stage, heldFor } of decisions.filter(({ at }) => at <= end)) {
     const last = found.at(-1);
-    if (last?.step === step && last.stage === stage && last.heldFor === heldFor) continue;
+    if (last?.step === step && last.stage === stage && (last.heldFor === heldFor || stage === "RollingBack")) continue;
     if (last) last.to = at;
     found.push({ from: Math.max(at, started), to: end, step, stage, heldFor });
   }
@@ -113,7 +113,7 @@ function drawTimeline(decisions, span) {
   const parts = segments(decisions, span);
   byId("run-timeline").replaceChildren(...parts.map(({ from, to, step, stage, heldFor }) => {
     const held = heldFor === "Paused" ? "paused by a person" : `holds: ${spaced(heldFor ?? "")}`;
-    const { tone, text } = heldFor ? { tone: "bad", text: held } : STAGES[stage];
+    const { tone, text } = heldFor && stage !== "RollingBack" ? { tone: "bad", text: held } : STAGES[stage];
     const said = `step ${step}: ${text}`;
     const part = group("li", `tone-${tone}`, element("span", "", said), element("small", "", duration(to - from)));
     part.title = `${said}, ${when(from, span)} to ${when(to, span)}`;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Result, ensure};
 use crds::{DecisionRecord, RecordedEvent};
 use rollout_core::Decision;
-use rollout_core::replay::{Outcome, RecordingGap, Replayer};
+use rollout_core::replay::{RecordingGap, ReplayOutcome, Replayer};
 
 use super::source::{RolloutDecision, Source};
 use crate::records::{Replayable, commands_of, events_of};
@@ -99,11 +99,11 @@ fn judge(replayer: &mut Replayer, record: &Replayable) -> Verdict {
         return Verdict::Unreplayable("an older version recorded it, without what it was taken on");
     };
     let (decision, digest, drift) = match replayer.next(recorded) {
-        Outcome::Decided { decision, digest, drift } => (decision, digest, drift),
-        Outcome::Unrecorded(RecordingGap::TooLarge) => {
+        ReplayOutcome::Decided { decision, digest, drift } => (decision, digest, drift),
+        ReplayOutcome::Unrecorded(RecordingGap::TooLarge) => {
             return Verdict::Unreplayable("what it was taken on is larger than a record may be");
         }
-        Outcome::Baseless => return Verdict::Unreplayable("it builds on an earlier one that is not there"),
+        ReplayOutcome::Baseless => return Verdict::Unreplayable("it builds on an earlier one that is not there"),
     };
     let mut lines: Vec<String> = drift.iter().map(|line| format!("the state before it: {line}")).collect();
     if digest != record.digest {

@@ -117,10 +117,10 @@ async fn ask(url: &str, rollout: Option<&str>) -> Result<Vec<RolloutDecision>> {
 
 async fn rollouts(client: &reqwest::Client, url: &str) -> Result<BTreeSet<String>> {
     #[derive(Deserialize)]
-    struct Named {
+    struct NamedObject {
         name: String,
     }
-    let named: Option<Vec<Named>> = get(client, &format!("{url}/api/v1/rollouts"), &[]).await?;
+    let named: Option<Vec<NamedObject>> = get(client, &format!("{url}/api/v1/rollouts"), &[]).await?;
     Ok(named.unwrap_or_default().into_iter().map(|one| one.name).collect())
 }
 

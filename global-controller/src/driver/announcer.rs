@@ -52,11 +52,13 @@ impl Announcer {
                 return;
             };
             for item in page.items {
-                // Most of these Events are on the hub already, so they take no room from new ones.
-                if let Some(record) = read::<DecisionRecord>(&item.key, &item.value)
-                    && record.at >= oldest_at
-                    && world.events.is_half_empty()
-                {
+                let Some(record) = read::<DecisionRecord>(&item.key, &item.value) else { continue };
+                // Most of these Events are on the hub already, so they leave room for new ones. A later turn goes on.
+                if !world.events.is_half_empty() {
+                    return;
+                }
+                *queued = record.number;
+                if record.at >= oldest_at {
                     announce(world, uid, record);
                 }
             }

@@ -1,10 +1,7 @@
 //! One decision as one transaction: state, assignments and the record of the decision, or nothing.
 
-use crds::{
-    DecisionRecord, Fence as AssignmentFence, FullPayload, Manifest, Manifests, Payload, Revision,
-    RolloutAssignmentSpec,
-};
-use federated_store::{Fence, MAX_TXN_BYTES, Op, TxnOutcome, When, WriteError};
+use crds::{DecisionRecord, Fence, FullPayload, Manifest, Manifests, Payload, Revision, RolloutAssignmentSpec};
+use federated_store::{MAX_TXN_BYTES, Op, TermFence, TxnOutcome, When, WriteError};
 use rollout_core::replay::{RecordedInputs, RecordingGap, digest};
 use rollout_core::{Command, Decision, History, Millis, RolloutState};
 use tracing::Instrument as _;
@@ -57,7 +54,7 @@ pub(super) struct Before {
 
 /// The outcome of an attempt to commit a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum CommitOutcome {
     Nothing,
     /// The decision was committed as this revision.
     Committed {
@@ -74,7 +71,7 @@ pub(super) fn hub_condition(pictures: &Pictures) -> When {
 /// The rollout whose decision is committed, and the fence under which that happens.
 pub(super) struct Commit<'a> {
     pub(super) world: &'a World,
-    pub(super) fence: Fence,
+    pub(super) fence: TermFence,
     pub(super) epoch: i64,
     pub(super) uid: &'a str,
 }
@@ -86,7 +83,7 @@ impl Commit<'_> {
         before: &mut Before,
         decision: &Decision,
         announcer: &mut Announcer,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<CommitOutcome, Error> {
         // A decision that changes anything is counted.
         if decision.state.header.decisions == before.state.header.decisions {
             return self.clean_up(&decision.state).await;
@@ -100,7 +97,7 @@ impl Commit<'_> {
         before: &mut Before,
         decision: &Decision,
         announcer: &mut Announcer,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<CommitOutcome, Error> {
         let record = record_of(decision, before.now, (&self.world.id, self.fence.0));
         let mut operations = self.operations(before, decision)?;
         operations.extend(self.history(before, &decision.state.history)?);
@@ -116,7 +113,7 @@ impl Commit<'_> {
         }
         fault::pass(fault::Stage::Decide);
         let outcome = self.write(when, operations).await?;
-        if matches!(outcome, Outcome::Committed { .. }) {
+        if matches!(outcome, CommitOutcome::Committed { .. }) {
             past::end_traces(&before.state, &decision.state);
             for event in &record.events {
                 tracing::info!(rollout = record.rollout, reason = event.reason, detail = event.message, "decided");
@@ -135,7 +132,7 @@ impl Commit<'_> {
         Ok(outcome)
     }
 
-    async fn write(&self, when: Vec<When>, then: Vec<Op>) -> Result<Outcome, Error> {
+    async fn write(&self, when: Vec<When>, then: Vec<Op>) -> Result<CommitOutcome, Error> {
         let started = std::time::Instant::now();
         let result = self.world.store.txn(Some(self.fence), when, then).await;
         let word = match &result {
@@ -148,10 +145,10 @@ impl Commit<'_> {
         match result? {
             TxnOutcome::Committed { revision } => {
                 self.world.pictures.await_mirror(revision).await;
-                Ok(Outcome::Committed { revision })
+                Ok(CommitOutcome::Committed { revision })
             }
             TxnOutcome::Conflict { current } => Err(Error::Conflict { found: current }),
-            TxnOutcome::Fenced => Ok(Outcome::Fenced),
+            TxnOutcome::Fenced => Ok(CommitOutcome::Fenced),
         }
     }
 
@@ -272,7 +269,7 @@ impl Commit<'_> {
 
     fn assign(&self, member: &str, spec: &RolloutAssignmentSpec) -> Result<Op, Error> {
         // The generation is the revision that this very transaction gets.
-        let fence = AssignmentFence { epoch: self.epoch, generation: 0 };
+        let fence = Fence { epoch: self.epoch, generation: 0 };
         let spec = RolloutAssignmentSpec { fence, ..spec.clone() };
         Ok(put(keys::assignment(member, &spec.rollout.name), &spec)?)
     }
@@ -297,7 +294,7 @@ impl Commit<'_> {
     }
 
     /// Moves the oldest decisions up to a number to the journal, some at a time; none when there are none.
-    async fn retire_upto(&self, last: u64) -> Result<Option<Outcome>, Error> {
+    async fn retire_upto(&self, last: u64) -> Result<Option<CommitOutcome>, Error> {
         let page = self.world.store.range(&keys::decisions_of(self.uid), None, MOVED_AT_ONCE).await?;
         let mut then = Vec::new();
         for item in page.items.into_iter().filter(|item| item.key <= keys::decision(self.uid, last)) {
@@ -316,19 +313,19 @@ impl Commit<'_> {
 
     /// Removes the records of a rollout that is gone from the hub and from every member. The header goes last, so
     /// that a crash in between is finished by the next leader.
-    async fn clean_up(&self, state: &RolloutState) -> Result<Outcome, Error> {
+    async fn clean_up(&self, state: &RolloutState) -> Result<CommitOutcome, Error> {
         let spent = state.is_spent() && self.world.pictures.hub().rollout_by_uid(self.uid).is_none();
         if !spent {
-            return Ok(Outcome::Nothing);
+            return Ok(CommitOutcome::Nothing);
         }
         while let Some(outcome) = self.retire_upto(u64::MAX).await? {
-            if !matches!(outcome, Outcome::Committed { .. }) {
+            if !matches!(outcome, CommitOutcome::Committed { .. }) {
                 return Ok(outcome);
             }
         }
         for prefix in [keys::samples_of(self.uid), keys::payloads_of(self.uid)] {
             let outcome = self.remove_all(&prefix).await?;
-            if outcome == Outcome::Fenced {
+            if outcome == CommitOutcome::Fenced {
                 return Ok(outcome);
             }
         }
@@ -338,15 +335,15 @@ impl Commit<'_> {
     }
 
     /// Removes everything below a prefix.
-    async fn remove_all(&self, prefix: &str) -> Result<Outcome, Error> {
+    async fn remove_all(&self, prefix: &str) -> Result<CommitOutcome, Error> {
         loop {
             let page = self.world.store.range(prefix, None, REMOVED_AT_ONCE).await?;
             if page.items.is_empty() {
-                return Ok(Outcome::Nothing);
+                return Ok(CommitOutcome::Nothing);
             }
             let then = page.items.into_iter().map(|item| Op::Delete { key: item.key }).collect();
             let outcome = self.write(Vec::new(), then).await?;
-            if !page.more || !matches!(outcome, Outcome::Committed { .. }) {
+            if !page.more || !matches!(outcome, CommitOutcome::Committed { .. }) {
                 return Ok(outcome);
             }
         }

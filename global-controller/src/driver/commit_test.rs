@@ -27,7 +27,7 @@ fn commit(replica: &Replica) -> Commit<'_> {
     Commit { world: &replica.world, fence: replica.fence, epoch: EPOCH, uid: "u" }
 }
 
-async fn run(replica: &Replica, (mut before, decision): (Before, Decision)) -> Result<Outcome, Error> {
+async fn run(replica: &Replica, (mut before, decision): (Before, Decision)) -> Result<CommitOutcome, Error> {
     commit(replica).run(&mut before, &decision, &mut Announcer::default()).await
 }
 
@@ -160,7 +160,7 @@ async fn a_deleted_rollout_leaves_only_its_past_and_not_before_it_is_gone_from_t
         replica.write((0..REMOVED_AT_ONCE).map(sample).collect()).await;
     }
 
-    assert_eq!(commit(&replica).clean_up(&spent).await.unwrap(), Outcome::Nothing);
+    assert_eq!(commit(&replica).clean_up(&spent).await.unwrap(), CommitOutcome::Nothing);
     replica.list(Vec::new());
     commit(&replica).clean_up(&spent).await.unwrap();
     for prefix in ["rollouts/", "samples/", keys::DECISIONS] {

@@ -1,7 +1,7 @@
 //! The driver over a real store of one replica, with a hub in memory and agents that do as they are told.
 
 use crds::{
-    ClusterScopeRollout, Intent, Outcome, Report, RolloutAssignment, RolloutAssignmentStatus, WorkloadObservation,
+    ClusterScopeRollout, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus, WorkloadObservation,
 };
 use rollout_core::{Run, Stage};
 use serde_json::json;
@@ -29,9 +29,9 @@ fn report(assignment: &RolloutAssignment, known: Option<&RolloutAssignmentStatus
     let runs = known.and_then(|known| Some(known.workload.as_ref()?.images.clone()));
     let before = runs.unwrap_or_else(|| [("app".to_owned(), "v1".to_owned())].into());
     let (images, outcome) = match spec.intent {
-        Intent::Observe => (before, Outcome::Observed),
-        Intent::Apply if spec.images()["app"] == "bad" => (before, Outcome::Reverted),
-        _ => (spec.images().clone(), Outcome::Healthy),
+        Intent::Observe => (before, ReportOutcome::Observed),
+        Intent::Apply if spec.images()["app"] == "bad" => (before, ReportOutcome::Reverted),
+        _ => (spec.images().clone(), ReportOutcome::Healthy),
     };
     let applied_hash = (spec.intent != Intent::Observe).then(|| spec.content_hash()).flatten();
     let workload = WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() };

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use federated_store::{Fence, Op, Store, TxnOutcome};
+use federated_store::{Op, Store, TermFence, TxnOutcome};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
@@ -49,7 +49,7 @@ pub(super) async fn ensure(
     store: &Store,
     metrics: &Metrics,
     keeper: &EpochKeeper,
-    fence: Fence,
+    fence: TermFence,
 ) -> i64 {
     loop {
         match establish(pictures, store, metrics, keeper, fence).await {
@@ -67,7 +67,7 @@ async fn establish(
     store: &Store,
     metrics: &Metrics,
     keeper: &EpochKeeper,
-    fence: Fence,
+    fence: TermFence,
 ) -> Result<i64> {
     let found = store.get(keys::EPOCH).await.context("failed to read the epoch")?;
     let stored: Option<i64> = found
@@ -78,7 +78,7 @@ async fn establish(
     let proof = store.get(keys::WENT_BACK).await.context("failed to read whether the store went back")?;
     let told = stored.and_then(|stored| pictures.told_epoch(stored));
     // A restored store's own epoch is above the one that the backup holds: then this one is raised, once.
-    let least = i64::try_from(store.embedded().map_or(1, federated_store::Embedded::epoch))
+    let least = i64::try_from(store.embedded().map_or(1, federated_store::EmbeddedStore::epoch))
         .context("the store's epoch is no number of seconds")?;
     let cause = match stored {
         None => Cause::Rebuilt,

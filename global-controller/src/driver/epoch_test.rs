@@ -16,7 +16,7 @@ fn hub_with(epoch: i64) -> NotingHub {
     NotingHub::scripted(move |_, _| Ok(json!({"data": {ENTRY: epoch.to_string()}})))
 }
 
-async fn established(replica: &Replica, hub: &NotingHub, fence: Fence) -> Result<i64> {
+async fn established(replica: &Replica, hub: &NotingHub, fence: TermFence) -> Result<i64> {
     let keeper = EpochKeeper { client: hub.client(), namespace: "system".to_owned() };
     establish(&replica.pictures, &replica.store, &replica.metrics, &keeper, fence).await
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::commit::hub_condition;
 use super::{Driver, RETRY_PAUSE};
 use crate::pictures::Pictures;
-use crate::records::{HubRecord, Rewound, put};
+use crate::records::{HubRecord, Rewind, put};
 use crate::{clock, keys};
 
 impl Driver<'_> {
@@ -38,7 +38,7 @@ impl Driver<'_> {
 
     async fn record(&self, told: String) -> Result<TxnOutcome, WriteError> {
         let accepted = self.world.pictures.mirror().hub.accepted;
-        let record = HubRecord { accepted, rewound: Some(Rewound { since: clock::now_millis(), told }) };
+        let record = HubRecord { accepted, rewound: Some(Rewind { since: clock::now_millis(), told }) };
         let operation =
             put(keys::HUB.to_owned(), &record).map_err(|error| WriteError::Invalid { reason: error.to_string() })?;
         let condition = hub_condition(&self.world.pictures);

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::keys;
-use crate::records::{Cause, HubRecord, ReachRecord, RecoveryRecord, Rewound};
+use crate::records::{Cause, HubRecord, ReachRecord, RecoveryRecord, Rewind};
 use crate::test_objects::{EPOCH, MEMBERS, checkout};
 use crate::test_replica::{DEPOSED, Replica};
 use crate::test_world::in_time;
@@ -125,7 +125,7 @@ async fn a_deposed_leader_can_not_declare_that_the_store_went_back() {
 async fn a_loss_waits_until_a_rewound_hub_is_accepted_and_uses_up_no_epochs() {
     let replica = deciding(&json!({"status": {"run": 5, "revision": "7a"}})).await;
     replica.put(keys::RECOVERY, &RecoveryRecord { epoch: EPOCH, cause: Cause::Restored, at: 1, open: false }).await;
-    let rewound = Some(Rewound { since: 1, told: "basket is gone".to_owned() });
+    let rewound = Some(Rewind { since: 1, told: "basket is gone".to_owned() });
     replica.put(keys::HUB, &HubRecord { accepted: 0, rewound }).await;
     settle(&replica).await;
     assert_eq!(replica.keys(keys::WENT_BACK).await, [""; 0]);

@@ -4,8 +4,8 @@ use axum::Router;
 use axum::http::{HeaderName, header};
 use axum::routing::get;
 
-/// The policy of the page: it loads nothing from elsewhere and runs no script of its text, so an image's name can't
-/// become code.
+/// The Content-Security-Policy of the page: nothing from other hosts and no inline scripts, so that a container image's
+/// name can't inject code.
 const POLICY: &str =
     "default-src 'self'; object-src 'none'; base-uri 'none'; frame-ancestors 'none'; form-action 'none'";
 
@@ -29,7 +29,7 @@ const FILES: [(&str, &str, &str); 12] = [
     ("/vendor/uPlot.LICENSE", "text/plain; charset=utf-8", include_str!("../dashboard/vendor/uPlot.LICENSE")),
 ];
 
-/// True for a file of the page, which everybody gets: what it shows needs a login.
+/// True for a file of the page. These are public; the data that they load needs a login.
 pub(super) fn is_file(path: &str) -> bool {
     FILES.iter().any(|(file, ..)| *file == path)
 }

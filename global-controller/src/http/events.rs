@@ -21,6 +21,8 @@ use crate::board::{Board, GZIP_HEADER, Update, narrowed_updates};
 
 /// Pages that are open at once; each costs a task and what it falls behind.
 const MAX_PAGES: usize = 500;
+/// The pages that one of only some rollouts counts for: it shares no work, and looks at all members each second.
+const NARROWED_PAGE: u32 = 10;
 
 /// The state of the route that pages call.
 #[derive(Clone)]
@@ -48,7 +50,7 @@ pub(super) async fn serve(
     session: Option<Extension<Session>>,
     headers: HeaderMap,
 ) -> Response {
-    let Ok(permit) = Semaphore::try_acquire_owned(open) else {
+    let Ok(permit) = open.try_acquire_many_owned(if sight == Sight::All { 1 } else { NARROWED_PAGE }) else {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("{MAX_PAGES} pages are open already")).into_response();
     };
     let updates = match sight {

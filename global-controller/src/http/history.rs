@@ -6,13 +6,13 @@ use axum::http::StatusCode;
 use crds::{FullPayload, Revision, RolloutHistory};
 use rollout_core::RolloutState;
 
-use super::people::{Shared, unread};
+use super::people::{RouteState, unread};
 use super::{ErrorAnswer, uid_of};
 use crate::past::told_run;
 
 /// The history of a rollout; that of one that nothing was decided about is empty.
 pub(super) async fn serve(
-    State(Shared { pictures, .. }): State<Shared>,
+    State(RouteState { pictures, .. }): State<RouteState>,
     Path(name): Path<String>,
 ) -> Result<Json<RolloutHistory>, ErrorAnswer> {
     let uid = uid_of(&pictures, &name)?;
@@ -23,7 +23,7 @@ pub(super) async fn serve(
 
 /// The payload of one revision with all that is in it, from a majority of the store.
 pub(super) async fn payload(
-    State(Shared { pictures, payloads, .. }): State<Shared>,
+    State(RouteState { pictures, payloads, .. }): State<RouteState>,
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Json<FullPayload>, ErrorAnswer> {
     let uid = uid_of(&pictures, &name)?;

@@ -38,7 +38,7 @@ const BODIES: (usize, usize) = (32, 2 * 1024 * 1024);
 
 /// The state of the routes.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct RouteState {
     pub pictures: Arc<Pictures>,
     pub store: Store,
     pub payloads: Arc<Payloads>,
@@ -47,8 +47,8 @@ pub(super) struct Shared {
     pub readers: Arc<Semaphore>,
 }
 
-impl FromRef<Shared> for Pages {
-    fn from_ref(shared: &Shared) -> Self {
+impl FromRef<RouteState> for Pages {
+    fn from_ref(shared: &RouteState) -> Self {
         shared.pages.clone()
     }
 }
@@ -65,7 +65,7 @@ pub(crate) fn router(
     let bodies = Bodies::new(BODIES.0, BODIES.1, Arc::clone(&metrics.refusals.people));
     let webhook = alerts::route(Arc::clone(pictures), store.clone(), Arc::clone(metrics), secrets);
     let planner = plan::route(Arc::clone(pictures), Arc::clone(sources));
-    let shared = Shared {
+    let shared = RouteState {
         pictures: Arc::clone(pictures),
         store: store.clone(),
         payloads: Arc::clone(payloads),
@@ -132,7 +132,7 @@ struct DecisionsQuery {
 /// The latest decisions of a rollout, or those of all, by time; read from the store, linearizable. Those of one rollout go on
 /// in the journal, page by page.
 async fn decisions(
-    State(Shared { pictures, store, readers, .. }): State<Shared>,
+    State(RouteState { pictures, store, readers, .. }): State<RouteState>,
     Query(query): Query<DecisionsQuery>,
 ) -> Result<Json<Vec<DecisionRecord>>, ErrorAnswer> {
     // Nobody closes it.
@@ -153,7 +153,8 @@ async fn decisions(
     if let Some((uid, oldest)) = uid.zip(oldest).filter(|_| records.len() < limit) {
         records.extend(past::older_decisions(&store, &uid, oldest, limit - records.len()).await.map_err(unread)?);
     }
-    records.sort_by_key(|record| (record.at, record.number));
+    // Clocks of leaders differ, so the decisions of one rollout go by their numbers.
+    records.sort_by_key(|record| (query.rollout.is_none().then_some(record.at), record.number));
     Ok(Json(records.split_off(records.len().saturating_sub(limit))))
 }
 
@@ -173,7 +174,7 @@ struct ReplayableQuery {
 
 /// Decisions of a rollout with what they were taken on, in their order, at most 50.
 async fn replayable(
-    State(Shared { pictures, store, .. }): State<Shared>,
+    State(RouteState { pictures, store, .. }): State<RouteState>,
     Query(query): Query<ReplayableQuery>,
 ) -> Result<Json<TakenPage>, ErrorAnswer> {
     let ReplayableQuery { rollout, after } = query;

@@ -7,7 +7,7 @@ use crds::{RunList, RunStory};
 use serde::Deserialize;
 
 use super::ErrorAnswer;
-use super::people::{Shared, unread};
+use super::people::{RouteState, unread};
 use super::sight::Sight;
 use crate::past;
 
@@ -25,7 +25,7 @@ pub(super) struct RunsQuery {
 }
 
 pub(super) async fn list(
-    State(Shared { store, readers, .. }): State<Shared>,
+    State(RouteState { store, readers, .. }): State<RouteState>,
     Extension(sight): Extension<Sight>,
     Query(query): Query<RunsQuery>,
 ) -> Result<Json<RunList>, ErrorAnswer> {
@@ -38,7 +38,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn story(
-    State(Shared { pictures, store, readers, .. }): State<Shared>,
+    State(RouteState { pictures, store, readers, .. }): State<RouteState>,
     Extension(sight): Extension<Sight>,
     Path((uid, run)): Path<(String, i64)>,
 ) -> Result<Json<RunStory>, ErrorAnswer> {

@@ -61,7 +61,7 @@ pub(super) async fn notice(
 
 /// Writes down what the hub shows, unless there is such a proof. Only the leader may: the mirror of a deposed one is
 /// behind the statuses that the next one writes.
-pub(crate) async fn record(store: &Store, leader: federated_store::Fence, proof: Proof) -> Result<(), Refusal> {
+pub(crate) async fn record(store: &Store, leader: federated_store::TermFence, proof: Proof) -> Result<(), Refusal> {
     tracing::error!(fence = %proof.fence, told = proof.told, "the store went back: it is behind what the hub knows");
     let key = keys::WENT_BACK.to_owned();
     let operation = put(key.clone(), &proof)?;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::item::Item;
 use super::{Actions, ContactTimes, HubCache, HubRollout};
-use crate::bus::Change;
+use crate::bus::Notice;
 
 /// A kind that is kept in the cache.
 pub(crate) trait Cached: Sized + Send + Sync + 'static {
@@ -29,9 +29,9 @@ pub(crate) trait Cached: Sized + Send + Sync + 'static {
     /// Replaces all objects of this kind.
     fn replace(cache: &mut HubCache, objects: Vec<Self>);
     /// Takes up one object.
-    fn put(cache: &mut HubCache, object: Self) -> Vec<Change>;
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notice>;
     /// Takes one object away.
-    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Change>;
+    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Notice>;
     /// The record of when this kind was heard of.
     fn heard(cache: &mut HubCache) -> &mut ContactTimes;
 }
@@ -60,7 +60,7 @@ impl Cached for HubRollout {
         cache.rollouts = objects.into_iter().map(|object| (object.name_any(), Arc::new(object))).collect();
     }
 
-    fn put(cache: &mut HubCache, object: Self) -> Vec<Change> {
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notice> {
         let (name, uid) = (object.name_any(), object.uid().unwrap_or_default());
         let object = Arc::new(object);
         let old = cache.rollouts.insert(name.clone(), Arc::clone(&object));
@@ -69,7 +69,7 @@ impl Cached for HubRollout {
         // What it may claim stands in its spec; a deletion raises the generation, too. A new status tells others
         // nothing.
         if old.uid() == object.uid() && old.metadata.generation == object.metadata.generation {
-            return vec![Change::Rollout { uid }];
+            return vec![Notice::Rollout { uid }];
         }
         let mut changes = concerned(&object, &uid);
         // What it was about to claim may be free by now: one that can't be read any more claims nothing.
@@ -82,7 +82,7 @@ impl Cached for HubRollout {
         changes
     }
 
-    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Change> {
+    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Notice> {
         let (name, uid) = names(gone);
         cache.names.remove(&uid);
         cache.note_end(uid.clone(), Instant::now());
@@ -91,7 +91,7 @@ impl Cached for HubRollout {
                 cache.rollouts.remove(&name);
                 concerned(&kept, &uid)
             }
-            None => vec![Change::Rollout { uid }],
+            None => vec![Notice::Rollout { uid }],
         }
     }
 
@@ -101,9 +101,9 @@ impl Cached for HubRollout {
 }
 
 /// The rollout itself, and those that may wait for what it holds or is about to claim.
-fn concerned(object: &HubRollout, uid: &str) -> Vec<Change> {
-    let claims = object.targets().into_iter().map(|target| Change::Claims { target });
-    [Change::Rollout { uid: uid.to_owned() }].into_iter().chain(claims).collect()
+fn concerned(object: &HubRollout, uid: &str) -> Vec<Notice> {
+    let claims = object.targets().into_iter().map(|target| Notice::Claims { target });
+    [Notice::Rollout { uid: uid.to_owned() }].into_iter().chain(claims).collect()
 }
 
 impl Cached for MemberCluster {
@@ -130,16 +130,16 @@ impl Cached for MemberCluster {
         cache.members = objects.into_iter().map(|object| (object.name_any(), Arc::new(object))).collect();
     }
 
-    fn put(cache: &mut HubCache, object: Self) -> Vec<Change> {
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notice> {
         let name = object.name_any();
         cache.members.insert(name.clone(), Arc::new(object));
-        vec![Change::Member { name }]
+        vec![Notice::Member { name }]
     }
 
-    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Change> {
+    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Notice> {
         let (name, _) = names(gone);
         cache.members.remove(&name);
-        vec![Change::Member { name }]
+        vec![Notice::Member { name }]
     }
 
     fn heard(cache: &mut HubCache) -> &mut ContactTimes {
@@ -171,17 +171,17 @@ impl Cached for RolloutAction {
         }
     }
 
-    fn put(cache: &mut HubCache, object: Self) -> Vec<Change> {
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notice> {
         let uid = object.spec.rollout.uid.clone();
         cache.actions.put(object);
-        vec![Change::Rollout { uid }]
+        vec![Notice::Rollout { uid }]
     }
 
-    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Change> {
+    fn remove(cache: &mut HubCache, gone: &ObjectMeta) -> Vec<Notice> {
         let (name, _) = names(gone);
         let rollout = cache.actions.get(&name).map(|known| known.spec.rollout.uid.clone());
         cache.actions.remove(&name);
-        rollout.map(|uid| Change::Rollout { uid }).into_iter().collect()
+        rollout.map(|uid| Notice::Rollout { uid }).into_iter().collect()
     }
 
     fn heard(cache: &mut HubCache) -> &mut ContactTimes {

@@ -18,7 +18,7 @@ fn problem() -> Problem {
 }
 
 /// Takes up this object, or what stands in its place.
-fn take<K: Cached>(cache: &mut HubCache, item: &Item) -> Vec<Change> {
+fn take<K: Cached>(cache: &mut HubCache, item: &Item) -> Vec<Notice> {
     let object = K::read(item).ok().or_else(|| K::in_place_of(item, problem(), cache));
     object.map(|object| K::put(cache, object)).unwrap_or_default()
 }
@@ -55,7 +55,7 @@ fn others_hear_of_what_a_rollout_claims_no_more_since_it_can_not_be_read() {
     let changes = take::<HubRollout>(&mut cache, &item("r", 2, &json!({"workload": 7})));
     let kind = "Deployment.apps".to_owned();
     let target = Target { kind, namespace: "shop".to_owned(), name: "checkout".to_owned() };
-    assert!(changes.contains(&Change::Claims { target }), "{changes:?}");
+    assert!(changes.contains(&Notice::Claims { target }), "{changes:?}");
     assert!(cache.rollout("r").unwrap().desired().rollout().is_none());
 }
 
@@ -122,7 +122,7 @@ fn semantics_43_a_rollout_that_is_created_again_is_another_one_and_outlives_news
     let [old, new] = ["old", "new"].map(|uid| item_with(&json!({"uid": uid}), &rollout_spec("v2")));
     take::<HubRollout>(&mut cache, &old);
     let changes = take::<HubRollout>(&mut cache, &new);
-    assert!(["old", "new"].iter().all(|uid| changes.contains(&Change::Rollout { uid: (*uid).to_owned() })));
+    assert!(["old", "new"].iter().all(|uid| changes.contains(&Notice::Rollout { uid: (*uid).to_owned() })));
     assert!(cache.rollout_by_uid("old").is_none());
     HubRollout::remove(&mut cache, &old.metadata);
     assert!(cache.rollout_by_uid("new").is_some());

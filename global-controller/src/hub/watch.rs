@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 use super::cached::Cached;
 use super::item::Item;
 use super::{ContactTimes, HubCache, HubRollout};
-use crate::bus::Change;
+use crate::bus::Notice;
 use crate::fault;
 use crate::incidents::Why;
 use crate::pictures::Pictures;
@@ -89,7 +89,7 @@ impl Hub<'_> {
             Cached::replace(cache, actions.0);
             let heard = ContactTimes { listed: Some(asked_at), at: Some(Instant::now()) };
             (cache.rollouts_heard, cache.members_heard, cache.actions_heard) = (heard, heard, heard);
-            vec![Change::Everything]
+            vec![Notice::Everything]
         });
         Ok(versions)
     }
@@ -192,10 +192,10 @@ impl Hub<'_> {
         Ok(reached)
     }
 
-    fn change(&self, change: impl FnOnce(&mut HubCache) -> Vec<Change>) {
+    fn change(&self, change: impl FnOnce(&mut HubCache) -> Vec<Notice>) {
         self.pictures.change_hub(|cache| {
             let changes = change(cache);
-            if changes.iter().any(|change| matches!(change, Change::Rollout { .. })) {
+            if changes.iter().any(|change| matches!(change, Notice::Rollout { .. })) {
                 fault::pass(fault::Stage::Watch);
             }
             changes
@@ -208,7 +208,7 @@ impl Hub<'_> {
             let now = Instant::now();
             let stale = !cache.is_fresh(now);
             K::heard(cache).at = Some(now);
-            if stale && cache.is_fresh(now) { vec![Change::Everything] } else { Vec::new() }
+            if stale && cache.is_fresh(now) { vec![Notice::Everything] } else { Vec::new() }
         });
     }
 }

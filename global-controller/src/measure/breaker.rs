@@ -14,13 +14,13 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// The circuit breaker of a server, which tells if the server may be asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Breaker {
-    state: State,
+    state: BreakerState,
     /// A probe that told nothing for so long is forgotten, and another one may go.
     probe_deadline: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum BreakerState {
     /// All questions may pass.
     Closed { failures: u32 },
     /// No question may pass until then; the next pause would be this long.
@@ -32,16 +32,16 @@ enum State {
 impl Breaker {
     /// A closed breaker. No attempt lasts longer than `probe_deadline`.
     pub(super) fn new(probe_deadline: Duration) -> Self {
-        Self { state: State::Closed { failures: 0 }, probe_deadline }
+        Self { state: BreakerState::Closed { failures: 0 }, probe_deadline }
     }
 
     /// True if a question may pass now. After a pause the first one is the probe.
     pub(super) fn pass(&mut self, now: Instant) -> bool {
         match self.state {
-            State::Closed { .. } => true,
-            State::Open { until, .. } | State::Probing { until, .. } if now < until => false,
-            State::Open { pause, .. } | State::Probing { pause, .. } => {
-                self.state = State::Probing { until: now + self.probe_deadline, pause };
+            BreakerState::Closed { .. } => true,
+            BreakerState::Open { until, .. } | BreakerState::Probing { until, .. } if now < until => false,
+            BreakerState::Open { pause, .. } | BreakerState::Probing { pause, .. } => {
+                self.state = BreakerState::Probing { until: now + self.probe_deadline, pause };
                 true
             }
         }
@@ -49,26 +49,28 @@ impl Breaker {
 
     /// Notes that the server answered.
     pub(super) fn succeeded(&mut self) {
-        self.state = State::Closed { failures: 0 };
+        self.state = BreakerState::Closed { failures: 0 };
     }
 
     /// Notes that the server failed.
     pub(super) fn failed(&mut self, now: Instant) {
         self.state = match self.state {
-            State::Closed { failures } if failures + 1 < FAILURES_TO_OPEN => State::Closed { failures: failures + 1 },
-            State::Closed { .. } => State::Open { until: now + FIRST_PAUSE, pause: FIRST_PAUSE },
-            State::Probing { pause, .. } => {
+            BreakerState::Closed { failures } if failures + 1 < FAILURES_TO_OPEN => {
+                BreakerState::Closed { failures: failures + 1 }
+            }
+            BreakerState::Closed { .. } => BreakerState::Open { until: now + FIRST_PAUSE, pause: FIRST_PAUSE },
+            BreakerState::Probing { pause, .. } => {
                 let pause = (pause * 2).min(LONGEST_PAUSE);
-                State::Open { until: now + pause, pause }
+                BreakerState::Open { until: now + pause, pause }
             }
             // One that had passed before it opened: no news.
-            open @ State::Open { .. } => open,
+            open @ BreakerState::Open { .. } => open,
         };
     }
 
     /// True if the breaker lets every question pass.
     pub(super) fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed { .. })
+        matches!(self.state, BreakerState::Closed { .. })
     }
 }
 

@@ -48,11 +48,11 @@ pub(crate) struct Inquiries {
     /// A name for this process that no other that ever ran has.
     unique: String,
     made: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<InquiryState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct InquiryState {
     /// The questions whose answers somebody here waits for.
     open: BTreeMap<String, Open>,
     /// The questions that are to be sent to each member, and until when they are of use.
@@ -150,13 +150,13 @@ impl Inquiries {
         open.is_some_and(|open| open.answers.send(answers.into_iter().map(bounded).collect()).is_ok())
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, InquiryState> {
         // What is guarded is changed in single steps: a panic elsewhere can't have left it half done.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl InquiryState {
     fn put(&mut self, member: &str, inquiry: Inquiry, now: Instant) {
         let until = now + Duration::from_millis(inquiry.within_millis).min(WITHIN);
         if self.unsent.len() >= MAX_OPEN {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::QueryResult;
-use rollout_core::{Answer, Ask};
+use rollout_core::{Ask, QueryAnswer};
 use tokio::time::Instant;
 
 use super::Figures;
@@ -19,7 +19,7 @@ pub(super) async fn answers(
     inquiries: &Inquiries,
     figures: &Figures,
     asks: &[(&str, &Ask)],
-) -> Vec<Vec<Answer>> {
+) -> Vec<Vec<QueryAnswer>> {
     let mut of: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, (member, _)) in asks.iter().enumerate() {
         of.entry(member).or_default().push(index);
@@ -29,7 +29,8 @@ pub(super) async fn answers(
         let answers = one(pictures, inquiries, figures, member, &its).await;
         indices.into_iter().zip(answers).collect::<Vec<_>>()
     });
-    let mut answers: Vec<(usize, Vec<Answer>)> = futures::future::join_all(asked).await.into_iter().flatten().collect();
+    let mut answers: Vec<(usize, Vec<QueryAnswer>)> =
+        futures::future::join_all(asked).await.into_iter().flatten().collect();
     answers.sort_by_key(|(index, _)| *index);
     answers.into_iter().map(|(_, answers)| answers).collect()
 }
@@ -41,7 +42,7 @@ async fn one(
     figures: &Figures,
     member: &str,
     asks: &[&Ask],
-) -> Vec<Vec<Answer>> {
+) -> Vec<Vec<QueryAnswer>> {
     let started = std::time::Instant::now();
     let queries: Vec<String> = asks.iter().flat_map(|ask| &ask.queries).map(|query| query.text.clone()).collect();
     let at_millis = asks.first().map_or(0, |ask| ask.at);
@@ -51,7 +52,7 @@ async fn one(
         Ok(found) => failed(&format!("its agent gave {} answers to {count} queries", found.len()), count),
         Err(silence) => failed(&silence.to_string(), count),
     };
-    let is_answered = |answer: &Answer| matches!(answer, Answer::Values(_));
+    let is_answered = |answer: &QueryAnswer| matches!(answer, QueryAnswer::Values(_));
     let result = if answers.iter().any(is_answered) { "ok" } else { "failed" };
     figures.asked(FIGURE, result, started.elapsed());
     let mut answers = answers.into_iter();
@@ -77,15 +78,15 @@ async fn inquire(
     waiting.answers(WITHIN).await
 }
 
-fn plain(found: &QueryResult) -> Answer {
+fn plain(found: &QueryResult) -> QueryAnswer {
     match found.read() {
-        Ok(values) => Answer::Values(values),
-        Err(why) => Answer::Failed(why),
+        Ok(values) => QueryAnswer::Values(values),
+        Err(why) => QueryAnswer::Failed(why),
     }
 }
 
-fn failed(why: &str, count: usize) -> Vec<Answer> {
-    vec![Answer::Failed(why.to_owned()); count]
+fn failed(why: &str, count: usize) -> Vec<QueryAnswer> {
+    vec![QueryAnswer::Failed(why.to_owned()); count]
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ async fn fleet(asks: [Option<bool>; 2]) -> Replica {
 }
 
 /// The answers by metric and then by member, when these agents each answer their one inquiry with these values.
-async fn answered(replica: &Replica, agents: &[(&str, &[&str])]) -> Vec<Answer> {
+async fn answered(replica: &Replica, agents: &[(&str, &[&str])]) -> Vec<QueryAnswer> {
     let mut due = due(replica).asks;
     due.sort_by_key(|ask| ask.key.clone());
     let asks: Vec<_> = due.iter().map(|ask| (ask.key.member.as_deref().unwrap(), ask)).collect();
@@ -40,8 +40,8 @@ async fn answered(replica: &Replica, agents: &[(&str, &[&str])]) -> Vec<Answer> 
     futures::future::join(asking, answering).await.0.concat()
 }
 
-fn value(value: f64) -> Answer {
-    Answer::Values(vec![value])
+fn value(value: f64) -> QueryAnswer {
+    QueryAnswer::Values(vec![value])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,7 +57,7 @@ async fn semantics_27_an_agent_that_miscounts_or_sends_no_number_spoils_no_other
     let replica = fleet([Some(true); 2]).await;
     for values in [&["0"][..], &["0", "0", "0"], &["fine", ""]] {
         let found = answered(&replica, &[("m000", values), ("m001", &["2", "4"])]).await;
-        assert!(matches!(found[..], [Answer::Failed(_), _, Answer::Failed(_), _]), "{found:?}");
+        assert!(matches!(found[..], [QueryAnswer::Failed(_), _, QueryAnswer::Failed(_), _]), "{found:?}");
         assert_eq!((&found[1], &found[3]), (&value(2.0), &value(4.0)));
     }
     replica.close().await;
@@ -66,7 +66,7 @@ async fn semantics_27_an_agent_that_miscounts_or_sends_no_number_spoils_no_other
 #[tokio::test(flavor = "multi_thread")]
 async fn semantics_49_an_agent_that_is_too_old_or_has_no_prometheus_is_sent_no_inquiry() {
     let replica = fleet([None, Some(false)]).await;
-    let reasons = [Silence::Unknown, Silence::Unconfigured].map(|silence| Answer::Failed(silence.to_string()));
+    let reasons = [Silence::Unknown, Silence::Unconfigured].map(|silence| QueryAnswer::Failed(silence.to_string()));
     assert_eq!(answered(&replica, &[]).await[..2], reasons);
     assert!(names(2).iter().all(|member| replica.inquiries.take(member, Instant::now()).is_empty()));
     replica.close().await;

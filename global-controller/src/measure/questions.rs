@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use prometheus_asker::{Answer, Failure, Moments};
+use prometheus_asker::{Failure, Moments, PrometheusAnswer};
 use rollout_core::Query;
 use tokio::time::{Duration, Instant};
 
@@ -38,11 +38,11 @@ enum Question<'a> {
 
 /// The answers, in the order of what is wanted, to each one for each of its moments. Queries that differ in nothing but
 /// the member go into one question, where that yields the same.
-pub async fn answers(sources: &Sources, wanted: &[WantedQuery<'_>]) -> Vec<Vec<Answer>> {
+pub async fn answers(sources: &Sources, wanted: &[WantedQuery<'_>]) -> Vec<Vec<PrometheusAnswer>> {
     // Made before the stream, of which the compiler can't tell otherwise that it may move between threads.
     let asked: Vec<_> = questions(wanted).into_iter().map(|question| put(sources, question).boxed()).collect();
     let asked = stream::iter(asked).buffer_unordered(AT_ONCE);
-    let mut answers: Vec<(usize, Vec<Answer>)> = asked.map(stream::iter).flatten().collect().await;
+    let mut answers: Vec<(usize, Vec<PrometheusAnswer>)> = asked.map(stream::iter).flatten().collect().await;
     answers.sort_by_key(|(index, _)| *index);
     answers.into_iter().map(|(_, answer)| answer).collect()
 }
@@ -73,7 +73,7 @@ fn value<'a>(wanted: &WantedQuery<'a>) -> &'a str {
     wanted.query.about.as_ref().map_or("", |about| &about.value)
 }
 
-async fn put(sources: &Sources, question: Question<'_>) -> Vec<(usize, Vec<Answer>)> {
+async fn put(sources: &Sources, question: Question<'_>) -> Vec<(usize, Vec<PrometheusAnswer>)> {
     let (batch, members) = match question {
         Question::One(one) => return vec![alone(sources, one).await],
         Question::Many(batch, members) => (batch, members),
@@ -81,21 +81,24 @@ async fn put(sources: &Sources, question: Question<'_>) -> Vec<(usize, Vec<Answe
     let Some((_, WantedQuery { source, about, .. })) = members.first() else { return Vec::new() };
     let together = sources.ask_about(source, &batch.query, *about, deadline()).await;
     // One of them may have spoilt it for all; asked for itself, each gets its own answer.
-    let spoilt = |answer: &Answer| {
-        matches!(answer, Answer::Scalar(_) | Answer::Failed(Failure::BadQuery(_) | Failure::TooLarge { .. }))
+    let spoilt = |answer: &PrometheusAnswer| {
+        matches!(
+            answer,
+            PrometheusAnswer::Scalar(_) | PrometheusAnswer::Failed(Failure::BadQuery(_) | Failure::TooLarge { .. })
+        )
     };
     if together.iter().any(spoilt) {
         let asked: Vec<_> = members.into_iter().map(|one| alone(sources, one).boxed()).collect();
         return stream::iter(asked).buffer_unordered(AT_ONCE).collect().await;
     }
-    let mut answers: Vec<Vec<Answer>> = members.iter().map(|_| Vec::with_capacity(together.len())).collect();
+    let mut answers: Vec<Vec<PrometheusAnswer>> = members.iter().map(|_| Vec::with_capacity(together.len())).collect();
     for answer in together {
         match answer {
-            Answer::Vector(series) => {
+            PrometheusAnswer::Vector(series) => {
                 let parts = batch.split(series);
                 for ((_, one), answers) in members.iter().zip(&mut answers) {
                     let part = parts.get(value(one)).cloned().unwrap_or_else(|| batch.none());
-                    answers.push(Answer::Vector(part));
+                    answers.push(PrometheusAnswer::Vector(part));
                 }
             }
             other => answers.iter_mut().for_each(|answers| answers.push(other.clone())),
@@ -104,7 +107,7 @@ async fn put(sources: &Sources, question: Question<'_>) -> Vec<(usize, Vec<Answe
     members.iter().map(|(index, _)| *index).zip(answers).collect()
 }
 
-async fn alone(sources: &Sources, (index, wanted): NumberedQuery<'_>) -> (usize, Vec<Answer>) {
+async fn alone(sources: &Sources, (index, wanted): NumberedQuery<'_>) -> (usize, Vec<PrometheusAnswer>) {
     let WantedQuery { source, query, about } = wanted;
     (index, sources.ask_about(source, &query.text, about, deadline()).await)
 }

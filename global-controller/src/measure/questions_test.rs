@@ -1,7 +1,7 @@
 //! The number of questions that a round takes, and whose answer goes to whom when a server fails.
 
 use axum::http::StatusCode;
-use rollout_core::{About, Answer as Plain, MEMBER_MARK};
+use rollout_core::{About, MEMBER_MARK, QueryAnswer};
 use serde_json::json;
 
 use super::*;
@@ -22,7 +22,7 @@ async fn values(prometheus: &Prometheus, members: usize) -> Vec<Option<Vec<f64>>
     let wanted: Vec<_> =
         queries.iter().map(|query| WantedQuery { source: "central", query, about: Moments::At(1_000) }).collect();
     let found = answers(&sources, &wanted).await.into_iter().flatten().map(plain);
-    found.map(|answer| if let Plain::Values(values) = answer { Some(values) } else { None }).collect()
+    found.map(|answer| if let QueryAnswer::Values(values) = answer { Some(values) } else { None }).collect()
 }
 
 #[tokio::test]

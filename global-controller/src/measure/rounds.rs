@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use federated_store::{Fence, Op, Store, TxnOutcome, When};
+use federated_store::{Op, Store, TermFence, TxnOutcome, When};
+use prometheus_asker::PrometheusAnswer;
 use rollout_core::{
-    Answer, AnsweredAsk, Ask, DueMeasurements, Measurement, Millis, Sample, SampleKey, Whom, measurements_due, round_of,
+    AnsweredAsk, Ask, DueMeasurements, Measurement, Millis, QueryAnswer, Sample, SampleKey, Whom, measurements_due,
+    round_of,
 };
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
@@ -26,7 +28,7 @@ const WRITTEN_AT_ONCE: usize = 50;
 const RETRY_PAUSE_MILLIS: Millis = 1000;
 
 /// Measures while this replica leads.
-pub(crate) async fn run(world: Arc<World>, fence: Fence, stop: CancellationToken) {
+pub(crate) async fn run(world: Arc<World>, fence: TermFence, stop: CancellationToken) {
     let rounds = Rounds { world, fence, due: BTreeMap::new(), under_way: HashMap::new(), tasks: JoinSet::new() };
     tokio::select! {
         () = stop.cancelled() => {}
@@ -36,7 +38,7 @@ pub(crate) async fn run(world: Arc<World>, fence: Fence, stop: CancellationToken
 
 struct Rounds {
     world: Arc<World>,
-    fence: Fence,
+    fence: TermFence,
     /// The time at which each rollout's next measurement is due, by uid; only of rollouts with an open gate.
     due: BTreeMap<String, Millis>,
     /// Rollouts that are being measured, by their tasks: a series must not be measured twice at a time, or one would
@@ -142,7 +144,7 @@ impl Rounds {
 }
 
 /// One round over all series of a rollout that are due.
-async fn round(world: Arc<World>, fence: Fence, uid: String, asked: DueMeasurements) -> WriteOutcome {
+async fn round(world: Arc<World>, fence: TermFence, uid: String, asked: DueMeasurements) -> WriteOutcome {
     let started = std::time::Instant::now();
     let DueMeasurements { asks, obsolete, next_at: _ } = asked;
     let (samples, kept) = measure(&world, &uid, asks).await;
@@ -180,7 +182,7 @@ async fn measure(world: &World, uid: &str, asks: Vec<Ask>) -> (Vec<(SampleKey, S
 }
 
 /// The answers to each. All of one gate are asked of sources, or all of members.
-async fn answers(world: &World, asked: &[Ask]) -> Vec<Vec<Answer>> {
+async fn answers(world: &World, asked: &[Ask]) -> Vec<Vec<QueryAnswer>> {
     let of_members: Option<Vec<(&str, &Ask)>> = asked.iter().map(of_member).collect();
     if let Some(asks) = of_members {
         return members::answers(&world.pictures, &world.inquiries, &world.metrics.questions, &asks).await;
@@ -209,13 +211,11 @@ pub(crate) fn wanted(ask: &Ask, about: Moments) -> impl Iterator<Item = WantedQu
 }
 
 /// The answer as core takes it: which labels a series has plays no part.
-pub(crate) fn plain(answer: prometheus_asker::Answer) -> Answer {
+pub(crate) fn plain(answer: PrometheusAnswer) -> QueryAnswer {
     match answer {
-        prometheus_asker::Answer::Vector(series) => {
-            Answer::Values(series.into_iter().map(|(_, value)| value).collect())
-        }
-        prometheus_asker::Answer::Scalar(value) => Answer::Values(vec![value]),
-        prometheus_asker::Answer::Failed(failure) => Answer::Failed(failure.to_string()),
+        PrometheusAnswer::Vector(series) => QueryAnswer::Values(series.into_iter().map(|(_, value)| value).collect()),
+        PrometheusAnswer::Scalar(value) => QueryAnswer::Values(vec![value]),
+        PrometheusAnswer::Failed(failure) => QueryAnswer::Failed(failure.to_string()),
     }
 }
 
@@ -246,7 +246,7 @@ fn operations(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]
 
 /// Writes samples on condition that the rollout is as it was seen: if its records were removed meanwhile, nothing would
 /// ever remove the samples.
-async fn write(pictures: &Pictures, store: &Store, fence: Fence, uid: &str, operations: Vec<Op>) -> WriteOutcome {
+async fn write(pictures: &Pictures, store: &Store, fence: TermFence, uid: &str, operations: Vec<Op>) -> WriteOutcome {
     for some in operations.chunks(WRITTEN_AT_ONCE) {
         let Some(revision) = pictures.mirror().rollout(uid).map(|stored| stored.header_revision) else {
             return WriteOutcome::Yes;

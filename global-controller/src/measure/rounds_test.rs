@@ -97,7 +97,7 @@ async fn more_samples_than_one_transaction_bears_are_all_written() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_was_fenced_writes_no_sample_and_stops_measuring() {
     let replica = two_members().await;
-    let measuring = run(Arc::clone(&replica.world), Fence(replica.fence.0 - 1), CancellationToken::new());
+    let measuring = run(Arc::clone(&replica.world), TermFence(replica.fence.0 - 1), CancellationToken::new());
     tokio::time::timeout(Duration::from_mins(1), measuring).await.unwrap();
     assert_eq!(verdicts(&replica).await, []);
     replica.close().await;

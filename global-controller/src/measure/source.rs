@@ -4,7 +4,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use prometheus_asker::{Answer, Failure, Health, JudgedReply, Moments, Question, Reply, ask};
+use prometheus_asker::{Failure, Health, JudgedReply, Moments, PrometheusAnswer, Question, Reply, ask};
 use reqwest::Client;
 use reqwest::header::HeaderValue;
 use tokio::sync::Semaphore;
@@ -54,8 +54,8 @@ impl Source {
             Err(_) => Reply::failed(Failure::Busy),
         };
         let result = match &reply {
-            Reply::Now(Answer::Failed(failure)) => failure.word(),
-            Reply::Now(Answer::Vector(_) | Answer::Scalar(_)) | Reply::Over(_) => "ok",
+            Reply::Now(PrometheusAnswer::Failed(failure)) => failure.word(),
+            Reply::Now(PrometheusAnswer::Vector(_) | PrometheusAnswer::Scalar(_)) | Reply::Over(_) => "ok",
         };
         self.figures.asked(&self.config.name, result, started.elapsed());
         reply
@@ -109,7 +109,7 @@ impl Source {
             // It had less time than it is due.
             judged.1 = Health::Unknown;
         }
-        if matches!(judged.0, Reply::Now(Answer::Failed(Failure::Http { status: 401 | 403, .. }))) {
+        if matches!(judged.0, Reply::Now(PrometheusAnswer::Failed(Failure::Http { status: 401 | 403, .. }))) {
             self.authorization.forget().await;
         }
         judged

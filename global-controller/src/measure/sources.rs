@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
-use prometheus_asker::{Answer, Failure, Moments, Reply};
+use prometheus_asker::{Failure, Moments, PrometheusAnswer, Reply};
 use rollout_core::{Address, Origin};
 use tokio::time::Instant;
 
@@ -86,14 +86,20 @@ impl Sources {
 
     /// Asks a server, by its name or address, an instant query about the moment `at_millis` (since the Unix epoch),
     /// with retries, until `deadline` at most. It never waits longer, and never panics on what a server says.
-    pub async fn ask(&self, source: &str, query: &str, at_millis: i64, deadline: Instant) -> Answer {
+    pub async fn ask(&self, source: &str, query: &str, at_millis: i64, deadline: Instant) -> PrometheusAnswer {
         let answer = self.ask_about(source, query, Moments::At(at_millis), deadline).await.pop();
         // One moment has one answer.
-        answer.unwrap_or(Answer::Failed(Failure::Timeout))
+        answer.unwrap_or(PrometheusAnswer::Failed(Failure::Timeout))
     }
 
     /// Asks a server like [`Self::ask`], but about any moments: there are as many answers.
-    pub async fn ask_about(&self, source: &str, query: &str, about: Moments, deadline: Instant) -> Vec<Answer> {
+    pub async fn ask_about(
+        &self,
+        source: &str,
+        query: &str,
+        about: Moments,
+        deadline: Instant,
+    ) -> Vec<PrometheusAnswer> {
         // No name has a colon.
         let found = if source.contains("://") {
             self.at(source)
@@ -139,7 +145,7 @@ mod tests {
         assert!(!Arc::ptr_eq(&b, &get("b").unwrap()));
         sources.replace(&[]);
         let answer = sources.ask("a", "up", 0, Instant::now()).await;
-        assert_eq!(answer, Answer::Failed(Failure::UnknownSource("a".to_owned())));
+        assert_eq!(answer, PrometheusAnswer::Failed(Failure::UnknownSource("a".to_owned())));
     }
 
     #[tokio::test]
@@ -147,11 +153,16 @@ mod tests {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let sources = Sources::new(&[], Secrets::none(), Figures::default());
         let ask = || sources.ask("http://127.0.0.1:1/base", "up", 0, Instant::now());
-        assert!(matches!(ask().await, Answer::Failed(Failure::Misconfigured(why)) if why.contains("127.0.0.1:1")));
+        assert!(
+            matches!(ask().await, PrometheusAnswer::Failed(Failure::Misconfigured(why)) if why.contains("127.0.0.1:1"))
+        );
         sources.allow(&["http://127.0.0.1:1".parse().unwrap()]);
-        assert!(matches!(ask().await, Answer::Failed(Failure::Timeout | Failure::Unreachable(_))));
+        assert!(matches!(ask().await, PrometheusAnswer::Failed(Failure::Timeout | Failure::Unreachable(_))));
         sources.allow(&["http://127.0.0.1:2".parse().unwrap()]);
-        assert!(matches!(ask().await, Answer::Failed(Failure::Misconfigured(_))), "although it was asked before");
+        assert!(
+            matches!(ask().await, PrometheusAnswer::Failed(Failure::Misconfigured(_))),
+            "although it was asked before"
+        );
     }
 
     #[tokio::test]

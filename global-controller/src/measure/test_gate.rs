@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::{Json, Router};
 use crds::{
-    FINALIZER, Fence, Intent, Outcome, Report, RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,
+    FINALIZER, Fence, Intent, Report, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus,
+    WorkloadObservation,
 };
 use rollout_core::{DueMeasurements, GateSettings, Inputs, Millis, RolloutState, decide, measurements_due};
 use serde_json::{Value, json};
@@ -125,8 +126,8 @@ fn until_pause(pictures: &Pictures) -> (RolloutState, Inputs) {
 
 fn obeyed(spec: &RolloutAssignmentSpec) -> Report {
     let (images, outcome, applied_hash) = match spec.intent {
-        Intent::Observe => ([("app".to_owned(), "v1".to_owned())].into(), Outcome::Observed, None),
-        _ => (spec.images().clone(), Outcome::Healthy, spec.content_hash()),
+        Intent::Observe => ([("app".to_owned(), "v1".to_owned())].into(), ReportOutcome::Observed, None),
+        _ => (spec.images().clone(), ReportOutcome::Healthy, spec.content_hash()),
     };
     let workload = Some(WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() });
     let status = RolloutAssignmentStatus { fence: spec.fence, outcome, applied_hash, workload, ..Default::default() };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use federated_store::{Change as StoreChange, ReadError, Store, WatchEvent};
+use federated_store::{KeyChange, ReadError, Store, WatchEvent};
 use futures::StreamExt as _;
 
 use super::Mirror;
@@ -83,7 +83,7 @@ async fn load(store: &Store) -> Result<FirstRead, ReadError> {
         after = page.items.last().map(|item| keys::past_what_people_read(item.key.clone()));
         loaded.pages.push((after.clone().filter(|_| page.more), page.revision));
         for item in page.items {
-            let change = StoreChange { key: item.key, value: Some(item.value) };
+            let change = KeyChange { key: item.key, value: Some(item.value) };
             loaded.mirror.apply(&change, item.revision);
         }
         loaded.mirror.whole_from = page.revision;

@@ -19,7 +19,7 @@ async fn read_across(last: &str, transactions: [Vec<Op>; 2]) -> Mirror {
         let page = replica.store.range("", None, PAGE).await.unwrap();
         pages.push((is_first.then(|| last.to_owned()), page.revision));
         for item in page.items.into_iter().filter(|item| (item.key.as_str() <= last) == is_first) {
-            mirror.apply(&StoreChange { key: item.key, value: Some(item.value) }, item.revision);
+            mirror.apply(&KeyChange { key: item.key, value: Some(item.value) }, item.revision);
         }
     }
     replica.pictures.replace_mirror(mirror);

@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use crds::{
-    AssignedRollout, AssignedWorkload, Fence, IfMissing, Intent, OnDeadline, OnDrift, Outcome, Payload, Revision,
+    AssignedRollout, AssignedWorkload, Fence, IfMissing, Intent, OnDeadline, OnDrift, Payload, ReportOutcome, Revision,
     WorkloadKind, WorkloadPayload,
 };
 use rollout_core::{MemberRecord, MemberStage, PastRun};
@@ -8,12 +8,12 @@ use rollout_core::{MemberRecord, MemberStage, PastRun};
 use super::*;
 use crate::keys;
 
-fn put<T: serde::Serialize>(key: String, value: &T) -> StoreChange {
-    StoreChange { key, value: Some(Bytes::from(serde_json::to_vec(value).unwrap())) }
+fn put<T: serde::Serialize>(key: String, value: &T) -> KeyChange {
+    KeyChange { key, value: Some(Bytes::from(serde_json::to_vec(value).unwrap())) }
 }
 
-fn delete(key: String) -> StoreChange {
-    StoreChange { key, value: None }
+fn delete(key: String) -> KeyChange {
+    KeyChange { key, value: None }
 }
 
 fn spec(uid: &str) -> RolloutAssignmentSpec {
@@ -55,7 +55,7 @@ fn a_recreated_rollout_of_the_same_name_takes_the_assignment_from_the_old_one() 
     assert!(mirror.assigned("old").is_empty());
     assert_eq!(mirror.assigned("new").len(), 1);
     for uid in ["old", "new"] {
-        assert!(changes.contains(&Change::Rollout { uid: uid.to_owned() }), "{uid} is not told");
+        assert!(changes.contains(&Notice::Rollout { uid: uid.to_owned() }), "{uid} is not told");
     }
 }
 
@@ -68,7 +68,7 @@ fn what_is_deleted_leaves_no_trace() {
         rollout_uid: "u".to_owned(),
         run: 1,
         stands_for: None,
-        status: RolloutAssignmentStatus { outcome: Outcome::Healthy, ..RolloutAssignmentStatus::default() },
+        status: RolloutAssignmentStatus { outcome: ReportOutcome::Healthy, ..RolloutAssignmentStatus::default() },
     };
     let state = RolloutState::new("r", "u");
     mirror.apply(&put(keys::header("u"), &HeaderRecord::of(&state)), 1);

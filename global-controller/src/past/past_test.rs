@@ -60,6 +60,17 @@ fn a_run_is_kept_by_the_decision_that_ends_it_and_by_no_other() {
 }
 
 #[test]
+fn a_cursor_names_no_rollout_that_was_not_asked_for_and_repeats_no_run() {
+    let mut next = None;
+    for (at, name, expected) in
+        [(9, None, "10/"), (8, None, "9/"), (8, Some("mine"), "8/mine"), (8, None, "8/mine"), (7, None, "8/")]
+    {
+        told::move_past(&mut next, at, name);
+        assert_eq!(next.as_deref(), Some(expected));
+    }
+}
+
+#[test]
 fn the_run_of_a_deleted_rollout_has_an_end() {
     let mut state = after("checkout", "u", 1);
     (state.history.runs[0].outcome, state.history.runs[0].finished_at) = (None, None);
@@ -109,10 +120,6 @@ async fn pages_tell_each_run_of_a_rollout_once_the_latest_first() {
     replica.put(RUNS.key(unsigned(clock::now_millis()), "checkout_u_x"), &"garbage").await;
     let first = list(&replica.store, |name| name == "checkout", None, 2).await.unwrap();
     assert_eq!(numbers(&first), [5, 4, 3], "the runs of one decision stay together");
-    assert!(
-        !first.next.as_deref().unwrap().contains("checkout-eu"),
-        "the cursor names a rollout that was not asked for"
-    );
     let rest = list(&replica.store, |name| name == "checkout", first.next.as_deref(), 10).await.unwrap();
     assert_eq!((numbers(&rest), rest.next), (vec![2, 1], None));
     assert_eq!(list(&replica.store, |_| true, None, 100).await.unwrap().runs.len(), 10);

@@ -61,7 +61,7 @@ pub(crate) async fn list(
     before: Option<&str>,
     limit: usize,
 ) -> Result<RunList, ReadError> {
-    let (mut list, mut told_at) = (RunList::default(), None);
+    let mut list = RunList::default();
     let mut pages = Pages { before: before.and_then(cursor), ..Pages::of(store, RUNS, PAGE) };
     for _ in 0..LOOKED_THROUGH / PAGE {
         let Some(page) = pages.next().await? else { break };
@@ -75,14 +75,7 @@ pub(crate) async fn list(
                 // The last that a decision ended comes first.
                 list.runs.extend(read::<Vec<RunRecord>>(&record.name, &record.value).into_iter().flatten().rev());
             }
-            // Without a name the next page begins with all records of this millisecond, none of which was told.
-            let has_told_of_this_time = told_at == Some(record.at_millis);
-            if is_told {
-                told_at = Some(record.at_millis);
-                list.next = Some(format!("{}/{}", record.at_millis, record.name));
-            } else if !has_told_of_this_time {
-                list.next = Some(format!("{}/", record.at_millis + 1));
-            }
+            move_past(&mut list.next, record.at_millis, is_told.then_some(&record.name));
         }
         if !page.more {
             list.next = None;
@@ -116,6 +109,16 @@ impl<'a> Pages<'a> {
         self.before = page.records.last().map(|last| (last.at_millis, last.name.clone()));
         self.has_ended = !page.more;
         Ok(Some(page))
+    }
+}
+
+/// Moves a cursor past a record, whose name it has only if the record was told. Without a name the next page looks at all
+/// records of that millisecond again, so that isn't done once one of them was told.
+pub(super) fn move_past(next: &mut Option<String>, at: u64, name: Option<&str>) {
+    match name {
+        Some(name) => *next = Some(format!("{at}/{name}")),
+        None if next.as_deref().and_then(cursor).is_some_and(|(time, name)| time == at && !name.is_empty()) => {}
+        None => *next = Some(format!("{}/", at + 1)),
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use crds::ClusterScopeRolloutStatus;
 use rollout_core::{
     Claims, Concern, DesiredState, HeardAlerts, HubFacts, HubMember, Inputs, Map, MemberFacts, Problem, Reachability,
-    Recovery, Rewound, RolloutState, Summary, order, summarize,
+    Recovery, Rewind, RolloutState, Summary, order, summarize,
 };
 use tokio::time::Instant;
 
@@ -79,7 +79,7 @@ impl Pictures {
                 spec: object.map(|object| object.hash().clone()),
                 let_go,
                 accepted: mirror.hub.accepted,
-                rewound: rewound.map(|rewound| Rewound { since: rewound.since, told: rewound.told.clone() }),
+                rewound: rewound.map(|rewound| Rewind { since: rewound.since, told: rewound.told.clone() }),
                 places: object.map(HubRollout::places).unwrap_or_default(),
                 member: hub_member,
             },

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use federated_store::{Fence, MAX_OPERATIONS, Op, Store};
+use federated_store::{MAX_OPERATIONS, Op, Store, TermFence};
 use rollout_core::Reachability;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::SILENT_AFTER;
-use crate::bus::Change;
+use crate::bus::Notice;
 use crate::pictures::Pictures;
 use crate::records::{ReachRecord, put};
 use crate::{clock, keys};
@@ -23,7 +23,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const KEYS: usize = 4;
 
 /// Judges while this replica leads.
-pub(crate) async fn run(pictures: Arc<Pictures>, store: Store, fence: Fence, stop: CancellationToken) {
+pub(crate) async fn run(pictures: Arc<Pictures>, store: Store, fence: TermFence, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
         () = notice_silence(&pictures) => {}
@@ -42,13 +42,13 @@ async fn notice_silence(pictures: &Pictures) {
         }
         if grace_until.take_if(|until| *until <= now).is_some() {
             // Whoever was never heard in this term turns from unknown to silent.
-            pictures.bus.send(Change::Everything);
+            pictures.bus.send(Notice::Everything);
         }
     }
 }
 
 /// Writes down what differs from what is written.
-async fn write_down(pictures: &Pictures, store: &Store, fence: Fence) {
+async fn write_down(pictures: &Pictures, store: &Store, fence: TermFence) {
     let mut changes = pictures.bus.subscribe();
     let mut unwritten = BTreeSet::new();
     loop {

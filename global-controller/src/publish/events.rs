@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::notices::Notice;
+use crate::event_queue::QueuedEvent;
 
 /// Events of cluster-scoped objects lie in this namespace.
 const NAMESPACE: &str = "default";
@@ -32,16 +32,21 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 const MAX_NOTE_BYTES: usize = 1024;
 
 /// Publishes what is queued until told to stop.
-pub(crate) async fn run(replica: String, client: Client, mut notices: mpsc::Receiver<Notice>, stop: CancellationToken) {
+pub(crate) async fn run(
+    replica: String,
+    client: Client,
+    mut queued: mpsc::Receiver<QueuedEvent>,
+    stop: CancellationToken,
+) {
     let events: Api<Event> = Api::namespaced(client, NAMESPACE);
     loop {
-        let notice = tokio::select! {
+        let waiting = tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            notice = notices.recv() => notice,
+            waiting = queued.recv() => waiting,
         };
-        let Some(notice) = notice else { return };
-        let event = object(&replica, notice);
+        let Some(waiting) = waiting else { return };
+        let event = object(&replica, waiting);
         // A hub that is away must not keep this replica from handing leadership over in time.
         tokio::select! {
             () = stop.cancelled() => return,
@@ -50,7 +55,7 @@ pub(crate) async fn run(replica: String, client: Client, mut notices: mpsc::Rece
     }
 }
 
-fn object(instance: &str, Notice { reference, event, at, place }: Notice) -> Event {
+fn object(instance: &str, QueuedEvent { reference, event, at, place }: QueuedEvent) -> Event {
     let RecordedEvent { kind, reason, message } = event;
     let end = message.floor_char_boundary(MAX_NOTE_BYTES);
     // Whichever replica writes it, an Event has the same name, and names sort as the Events happened.

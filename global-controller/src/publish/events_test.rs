@@ -11,8 +11,8 @@ use crate::test_hub::NotingHub;
 use crate::test_world::{in_time, until};
 
 /// A queue that ends after the events of one decision.
-fn queued(messages: &[&str]) -> mpsc::Receiver<Notice> {
-    let (queue, notices) = crate::notices::queue();
+fn queued(messages: &[&str]) -> mpsc::Receiver<QueuedEvent> {
+    let (queue, queued) = crate::event_queue::queue();
     let events = messages.iter().map(|message| RecordedEvent {
         kind: "Normal".to_owned(),
         reason: "StepStarted".to_owned(),
@@ -20,7 +20,7 @@ fn queued(messages: &[&str]) -> mpsc::Receiver<Notice> {
     });
     let rollout = ObjectReference { name: Some("checkout".to_owned()), ..ObjectReference::default() };
     queue.announce_decision(&rollout, crds::DecisionRecord { events: events.collect(), ..Default::default() });
-    notices
+    queued
 }
 
 async fn posted(hub: &NotingHub, messages: &[&str]) -> Vec<Value> {

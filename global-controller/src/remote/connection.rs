@@ -32,10 +32,10 @@ pub(crate) struct Connection {
     address: String,
     tls: ServerTls,
     headers: Headers,
-    built: Mutex<Option<Built>>,
+    built: Mutex<Option<BuiltClient>>,
 }
 
-struct Built {
+struct BuiltClient {
     client: Client,
     files: Files,
     looked: Instant,
@@ -63,9 +63,9 @@ impl Connection {
         }
         let looked = Instant::now();
         let fresh = match (Files::read(&self.tls).await, built.take()) {
-            (Ok(files), Some(old)) if old.files == files => Built { looked, ..old },
+            (Ok(files), Some(old)) if old.files == files => BuiltClient { looked, ..old },
             (Ok(files), old) => match (self.build(&files), old) {
-                (Ok(client), _) => Built { client, files, looked },
+                (Ok(client), _) => BuiltClient { client, files, looked },
                 (Err(error), Some(old)) => kept(&error, old, looked),
                 (Err(error), None) => return Err(error),
             },
@@ -93,12 +93,12 @@ impl Connection {
     }
 }
 
-fn kept(error: &Error, old: Built, looked: Instant) -> Built {
+fn kept(error: &Error, old: BuiltClient, looked: Instant) -> BuiltClient {
     tracing::warn!(
         error = crate::logging::with_causes(error),
         "changed certificates of a server can't be used; the old ones stay"
     );
-    Built { looked, ..old }
+    BuiltClient { looked, ..old }
 }
 
 /// The headers as the client takes them. The configuration has checked names and values; what fits no header is no

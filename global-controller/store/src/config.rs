@@ -16,9 +16,9 @@ const ALLOWED_REPLICAS: [usize; 3] = [1, 3, 5];
 /// One replica of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// Its name, also the common name of its certificate.
+    /// The replica's name, also the common name of its certificate.
     pub id: String,
-    /// Its Raft id, above zero, never used again for another replica.
+    /// The replica's Raft id, above zero, never used again for another replica.
     pub number: u64,
     /// Address of its listener: `https://host:port`.
     pub url: String,

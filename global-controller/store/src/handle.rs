@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use axum::Router;
-use store_node::{Fence, KeyValue, Op, ProposalOutcome, SharedTable, Txn, TxnOutcome, Versioned, When};
+use store_node::{KeyValue, Op, ProposalOutcome, SharedTable, TermFence, Txn, TxnOutcome, VersionedValue, When};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -82,7 +82,7 @@ pub(crate) fn unknown(reason: impl Into<String>) -> WriteError {
 }
 
 /// The state that the handle, the router and the connections share.
-pub(crate) struct Shared {
+pub(crate) struct ReplicaState {
     pub(crate) config: CheckedConfig,
     pub(crate) layout: Layout,
     pub(crate) tuning: Tuning,
@@ -114,8 +114,8 @@ pub(crate) struct Shared {
     pub(crate) starting: tokio::sync::Mutex<()>,
 }
 
-/// Ends the threads when the last handle is dropped without [`Embedded::close`].
-struct Guard(Arc<Shared>);
+/// Ends the threads when the last handle is dropped without [`EmbeddedStore::close`].
+struct Guard(Arc<ReplicaState>);
 
 impl Drop for Guard {
     fn drop(&mut self) {
@@ -126,12 +126,12 @@ impl Drop for Guard {
 
 /// A replica of ours. Clones share it; when the last one is dropped, its threads end.
 #[derive(Clone)]
-pub struct Embedded {
-    shared: Arc<Shared>,
+pub struct EmbeddedStore {
+    shared: Arc<ReplicaState>,
     _guard: Arc<Guard>,
 }
 
-impl Embedded {
+impl EmbeddedStore {
     /// Opens this replica. Returns once it has recovered from its folder and doesn't wait for others; the router,
     /// whose routes are under `/raft/`, must be served with mutual TLS for the replicas to reach each other.
     pub async fn open(config: Config, tuning: Tuning) -> Result<(Self, Router), OpenError> {
@@ -141,7 +141,7 @@ impl Embedded {
     }
 
     /// A key's value, linearizable: at least as new as anything acknowledged before the call.
-    pub async fn get(&self, key: &str) -> Result<Option<Versioned>, ReadError> {
+    pub async fn get(&self, key: &str) -> Result<Option<VersionedValue>, ReadError> {
         self.confirm_read().await?;
         Ok(self.shared.table.read().get(key).cloned())
     }
@@ -179,7 +179,12 @@ impl Embedded {
 
     /// Applies `then` as one revision if all of `when` holds and the fence, if given, is the current term's.
     /// Conditions and operations count together towards the limit of 100.
-    pub async fn txn(&self, fence: Option<Fence>, when: Vec<When>, then: Vec<Op>) -> Result<TxnOutcome, WriteError> {
+    pub async fn txn(
+        &self,
+        fence: Option<TermFence>,
+        when: Vec<When>,
+        then: Vec<Op>,
+    ) -> Result<TxnOutcome, WriteError> {
         self.shared.txn(fence, when, then).await
     }
 
@@ -234,7 +239,7 @@ impl Embedded {
         self.shared.table.read().epoch()
     }
 
-    pub(crate) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> &ReplicaState {
         &self.shared
     }
 
@@ -243,7 +248,7 @@ impl Embedded {
     }
 }
 
-impl Shared {
+impl ReplicaState {
     /// Waits until a majority has confirmed that the state is as new as anything acknowledged before the call.
     pub(crate) async fn confirm(&self, deadline: Instant) -> Result<(), ReadError> {
         let _permit = match timeout_at(deadline, self.operations.acquire()).await {
@@ -265,7 +270,7 @@ impl Shared {
     /// Checks a transaction, brings it to the leader, wherever that is, and its outcome back.
     pub(crate) async fn txn(
         &self,
-        fence: Option<Fence>,
+        fence: Option<TermFence>,
         when: Vec<When>,
         then: Vec<Op>,
     ) -> Result<TxnOutcome, WriteError> {

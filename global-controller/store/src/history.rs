@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{PoisonError, RwLock};
 
-use store_node::{Change, Changes};
+use store_node::{Changes, KeyChange};
 use tokio::sync::watch;
 
 /// Revisions looked through under one lock.
@@ -34,7 +34,7 @@ pub(crate) enum Next {
     /// The position is no longer held; the last revision is this one.
     Compacted { latest: u64 },
     /// The next revision with changes under the prefix.
-    Found { revision: u64, changes: Vec<Change> },
+    Found { revision: u64, changes: Vec<KeyChange> },
     /// Nothing under the prefix up to and including this revision.
     Nothing { upto: u64, more: bool },
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use crate::disk::{repair, snapshot};
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 
 /// Chores that may wait; more of the same kind would do nothing new.
@@ -20,7 +20,7 @@ pub(crate) enum Chore {
 }
 
 pub(crate) struct Housekeeper {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ReplicaState>,
     pub(crate) chores: Receiver<Chore>,
 }
 

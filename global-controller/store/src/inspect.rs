@@ -32,7 +32,7 @@ pub struct Inspection {
     pub cluster: String,
     /// The replica's id.
     pub id: String,
-    /// Its Raft id.
+    /// The replica's Raft id.
     pub number: u64,
     /// The number that its folder got when it was new.
     pub incarnation: u64,
@@ -48,7 +48,7 @@ pub struct Inspection {
     pub log: Option<Span>,
     /// The state: of a stopped replica up to its commit index, of a running one what it has applied.
     pub state: Option<Contents>,
-    /// Its snapshot files, newest first.
+    /// The replica's snapshot files, newest first.
     pub snapshots: Vec<SnapshotReport>,
     /// Damaged and missing parts, in words.
     pub problems: Vec<String>,
@@ -104,9 +104,9 @@ impl Contents {
 /// A snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReport {
-    /// Its name.
+    /// The snapshot file's name.
     pub file: String,
-    /// Its contents; absent when it is damaged.
+    /// The snapshot file's contents; absent when it is damaged.
     pub contents: Option<Contents>,
     /// The fault in it.
     pub problem: Option<String>,

@@ -1,6 +1,6 @@
 //! The leader of the store, as callers see it.
 
-use store_node::{Fence, ReplicaView};
+use store_node::{ReplicaView, TermFence};
 
 use crate::roster::Roster;
 
@@ -9,12 +9,12 @@ use crate::roster::Roster;
 pub struct Leadership {
     /// Id of the leading replica, if one is known.
     pub leader: Option<String>,
-    /// Its url.
+    /// The leader's url.
     pub url: Option<String>,
     /// The current Raft term.
     pub term: u64,
     /// Set when this replica leads and has applied everything that was committed before its term.
-    pub fence: Option<Fence>,
+    pub fence: Option<TermFence>,
 }
 
 impl Leadership {

@@ -42,13 +42,13 @@ pub use disk::recover::Error as RecoverError;
 pub use disk::snapshot::Error as SnapshotError;
 pub use disk::wal::{Damage, Error as LogError};
 pub use etcd_config::{EtcdConfig, EtcdTls, EtcdUser};
-pub use handle::{Embedded, Page, ReadError, WriteError};
+pub use handle::{EmbeddedStore, Page, ReadError, WriteError};
 pub use journal::{Book, JournalEnd, JournalLimits, JournalPage, JournalRecord, Lifetime, PassedLimit};
 pub use leadership::Leadership;
 pub use members::{Member, MemberProgress, Wish};
 pub use store::Store;
 pub use store_node::{
-    Change, Fence, KeyValue, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, Role, SnapshotPolicy, TxnOutcome,
-    Versioned, When,
+    KeyChange, KeyValue, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, Role, SnapshotPolicy, TermFence, TxnOutcome,
+    VersionedValue, When,
 };
 pub use watch::{Watch, WatchEvent};

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::ReplicaConfig;
-use crate::handle::{Shared, WriteError, not_applied, unknown};
+use crate::handle::{ReplicaState, WriteError, not_applied, unknown};
 use crate::inbox::Command;
 use crate::journal::listed;
 use crate::roster::Roster;
@@ -25,17 +25,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// One replica of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its Raft id.
+    /// The replica's Raft id.
     pub number: u64,
-    /// Its name.
+    /// The replica's name.
     pub id: String,
     /// Address of its listener.
     pub url: String,
-    /// Its role: a voter, or a learner that only follows.
+    /// The replica's role: a voter, or a learner that only follows.
     pub role: Role,
     /// True for the leader.
     pub leader: bool,
-    /// Its progress, where the leader knows it.
+    /// The replica's progress, where the leader knows it.
     pub progress: Option<MemberProgress>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) enum WishAnswer {
     NotLeader,
 }
 
-impl Shared {
+impl ReplicaState {
     /// Brings a wish to the leader, wherever it is.
     pub(crate) async fn grant(&self, wish: Wish) -> Result<Vec<Member>, WriteError> {
         let deadline = Instant::now() + CHANGE_DEADLINE;

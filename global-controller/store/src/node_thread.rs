@@ -12,7 +12,7 @@ use store_node::{
 };
 use tokio::sync::oneshot;
 
-use crate::handle::{ReadError, Shared};
+use crate::handle::{ReadError, ReplicaState};
 use crate::housekeeping::Chore;
 use crate::inbox::Command;
 use crate::leadership::Leadership;
@@ -33,7 +33,7 @@ pub(crate) struct NodeThread {
     pub(crate) batches: Sender<Batch>,
     pub(crate) chores: SyncSender<Chore>,
     pub(crate) links: Links,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ReplicaState>,
     pub(crate) requests: Requests,
 }
 

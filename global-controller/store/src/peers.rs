@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use crate::config::ReplicaConfig;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::leadership::Leadership;
 use crate::roster::{Peer, Roster};
 
-impl Shared {
+impl ReplicaState {
     /// The membership of the applied state.
     pub(crate) fn applied_roster(&self) -> Roster {
         let meta = self.table.read().meta();

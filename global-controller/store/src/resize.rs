@@ -12,12 +12,12 @@ use store_node::{MembershipChange, ReplicaInfo, Role};
 use tokio::time::Instant;
 
 use crate::config::ReplicaConfig;
-use crate::handle::{Embedded, Shared, WriteError};
+use crate::handle::{EmbeddedStore, ReplicaState, WriteError};
 use crate::members::{CHANGE_DEADLINE, Member, Wish, WishAnswer};
 use crate::roster::Roster;
 use crate::transport::hello;
 
-impl Embedded {
+impl EmbeddedStore {
     /// Takes one step towards a store of exactly these replicas, whose numbers are ignored. True if it took one; false
     /// if none is due, or this replica doesn't lead. The error is that of the most urgent step, if all were refused.
     pub async fn resize(&self, wanted: &[ReplicaConfig]) -> Result<bool, WriteError> {
@@ -62,7 +62,7 @@ impl Embedded {
 }
 
 /// The incarnations of the wanted replicas that say that their folder is new, by id.
-async fn empty_replicas(shared: &Shared, wanted: &[ReplicaConfig], members: &[Member]) -> BTreeMap<String, u64> {
+async fn empty_replicas(shared: &ReplicaState, wanted: &[ReplicaConfig], members: &[Member]) -> BTreeMap<String, u64> {
     let unheard = wanted.iter().filter(|one| !members.iter().any(|member| member.id == one.id && is_heard(member)));
     let answers = join_all(unheard.map(|replica| hello::ask(shared, replica))).await;
     let empty = answers.into_iter().flatten().filter(|hello| hello.formation.is_none() && hello.restored.is_none());

@@ -63,7 +63,7 @@ pub struct Request {
     pub id: String,
     /// This replica's Raft id.
     pub number: u64,
-    /// Its folder: empty, or not there yet.
+    /// The replica's folder: empty, or not there yet.
     pub data_dir: PathBuf,
     /// Epoch of the new store; see [`next_epoch`].
     pub epoch: u64,

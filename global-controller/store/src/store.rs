@@ -1,21 +1,21 @@
 //! The handle: what callers of the store see, whichever backend is behind it.
 
 use axum::Router;
-use store_node::{Fence, Op, TxnOutcome, Versioned, When};
+use store_node::{Op, TermFence, TxnOutcome, VersionedValue, When};
 use tokio::sync::watch;
 
 use crate::config::{Config, OpenError, Tuning};
 #[cfg(feature = "etcd")]
 use crate::etcd::Etcd;
 use crate::etcd_config::EtcdConfig;
-use crate::handle::{Embedded, Page, ReadError, WriteError};
+use crate::handle::{EmbeddedStore, Page, ReadError, WriteError};
 use crate::journal::{Book, JournalPage};
 use crate::leadership::Leadership;
 use crate::watch::Watch;
 
 #[derive(Clone)]
 enum Backend {
-    Embedded(Embedded),
+    Embedded(EmbeddedStore),
     #[cfg(feature = "etcd")]
     Etcd(Etcd),
 }
@@ -35,7 +35,7 @@ impl Store {
 
     /// [`Store::open`] with other sizes.
     pub async fn open_with(config: Config, tuning: Tuning) -> Result<(Self, Router), OpenError> {
-        let (embedded, router) = Embedded::open(config, tuning).await?;
+        let (embedded, router) = EmbeddedStore::open(config, tuning).await?;
         Ok((Self { backend: Backend::Embedded(embedded) }, router))
     }
 
@@ -54,7 +54,7 @@ impl Store {
     }
 
     /// The replica of our own, for what that backend alone can do; `None` on an etcd.
-    pub fn embedded(&self) -> Option<&Embedded> {
+    pub fn embedded(&self) -> Option<&EmbeddedStore> {
         match &self.backend {
             Backend::Embedded(embedded) => Some(embedded),
             #[cfg(feature = "etcd")]
@@ -63,7 +63,7 @@ impl Store {
     }
 
     /// A key's value, linearizable: at least as new as anything acknowledged before the call.
-    pub async fn get(&self, key: &str) -> Result<Option<Versioned>, ReadError> {
+    pub async fn get(&self, key: &str) -> Result<Option<VersionedValue>, ReadError> {
         match &self.backend {
             Backend::Embedded(embedded) => embedded.get(key).await,
             #[cfg(feature = "etcd")]
@@ -98,7 +98,12 @@ impl Store {
 
     /// Applies `then` as one revision if all of `when` holds and the fence, if given, is the current leader's.
     /// Conditions and operations count together towards the limit of 100.
-    pub async fn txn(&self, fence: Option<Fence>, when: Vec<When>, then: Vec<Op>) -> Result<TxnOutcome, WriteError> {
+    pub async fn txn(
+        &self,
+        fence: Option<TermFence>,
+        when: Vec<When>,
+        then: Vec<Op>,
+    ) -> Result<TxnOutcome, WriteError> {
         match &self.backend {
             Backend::Embedded(embedded) => embedded.txn(fence, when, then).await,
             #[cfg(feature = "etcd")]

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::transport::hello;
 
 /// Pause between two rounds, so that a stranger who keeps knocking costs one round a second.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Asks whenever a stranger was refused; whoever runs it ends it when the store is closed.
-pub(crate) async fn look_for_newer_membership(shared: Arc<Shared>) {
+pub(crate) async fn look_for_newer_membership(shared: Arc<ReplicaState>) {
     loop {
         shared.strangers.notified().await;
         ask_all(&shared).await;
@@ -21,7 +21,7 @@ pub(crate) async fn look_for_newer_membership(shared: Arc<Shared>) {
     }
 }
 
-async fn ask_all(shared: &Shared) {
+async fn ask_all(shared: &ReplicaState) {
     let identity = shared.identity();
     for peer in shared.peers_to_ask() {
         let Ok(hello) = hello::ask(shared, &peer).await else { continue };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::stream::{self, BoxStream};
-use store_node::Change;
+use store_node::KeyChange;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +17,7 @@ const PROGRESS_REVISIONS: u64 = 1_000;
 #[allow(missing_docs, reason = "the names of the fields say it")]
 pub enum WatchEvent {
     /// All changes of one revision under the prefix, in the order of their transaction.
-    Changes { revision: u64, changes: Vec<Change> },
+    Changes { revision: u64, changes: Vec<KeyChange> },
     /// Nothing more under the prefix up to and with this revision.
     Progress { revision: u64 },
     /// Changes were missed: read the keys again, page by page, and ignore later events at or below a page's

@@ -9,7 +9,7 @@ use store_node::{Batch, Position};
 
 use crate::disk::wal::{self, Wal};
 use crate::disk::{files, snapshot};
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 
 /// Batches taken at once; each holds at most what one step of the node produces.
@@ -29,7 +29,7 @@ enum Error {
 }
 
 pub(crate) struct LogWriter {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ReplicaState>,
     pub(crate) log: Wal,
     pub(crate) batches: Receiver<Batch>,
 }

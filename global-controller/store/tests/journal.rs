@@ -9,7 +9,7 @@ use std::time::Duration;
 use common::cluster::Cluster;
 use common::*;
 use federated_store::backup::Backup;
-use federated_store::{Book, Lifetime, Op, Store, Tuning, restore};
+use federated_store::{Book, Config, JournalLimits, Lifetime, Op, PassedLimit, Store, Tuning, restore};
 
 const RUNS: Book<'static> = Book { lifetime: Lifetime::Lasting, name: "runs" };
 const RECORDS: u64 = 400;
@@ -105,4 +105,25 @@ async fn a_replica_that_lost_its_folder_can_be_removed_although_it_held_files() 
     eventually(async || cluster.tool(leader).remove(&cluster.replicas[wiped].id).await).await;
     until_whole(&cluster.store(other), "the other replica that stays").await;
     cluster.close_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_the_limit_in_bytes_the_oldest_records_go_and_that_is_said() {
+    let folder = tempfile::tempdir().unwrap();
+    let journal = JournalLimits { bytes: 1, ..JournalLimits::default() };
+    let (store, _) = Store::open_with(Config { journal, ..single(folder.path()) }, tuning()).await.unwrap();
+    store.leadership().wait_for(|view| view.fence.is_some()).await.unwrap();
+    fill(&store).await;
+    let (page, end) = eventually(async || {
+        let page = store.journal(RUNS, None, 1000).await.unwrap();
+        match page.end {
+            Some(end) if page.records.len() < 100 => Ok((page, end)),
+            _ => Err(format!("{} records are left", page.records.len())),
+        }
+    })
+    .await;
+    assert_eq!(end.why, PassedLimit::Bytes);
+    let newer = page.records.iter().map(|record| record.at_millis).filter(|at| *at > end.until_millis);
+    assert_eq!(newer.collect::<Vec<_>>(), (end.until_millis + 1..BEGAN + RECORDS).rev().collect::<Vec<_>>());
+    store.close().await;
 }

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use common::account::Account;
-use common::clients;
 use common::fleet::{Fleet, Plan};
+use common::protocol::{Answer, Ask, BOOK};
+use common::{clients, eventually};
 
 const DEFAULT_SECONDS: u64 = 20;
 /// Together with the hurry and the start of who was killed, a second.
@@ -43,6 +44,50 @@ async fn all_replicas_killed_at_once_every_second_cost_no_acknowledged_write_and
     common::replica::run_if_ordered().await;
     let test = "all_replicas_killed_at_once_every_second_cost_no_acknowledged_write_and_none_happens_twice";
     kill_for(test, seconds(), Victims::All).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_killed_while_the_journal_is_sealed_lose_none_of_its_records() {
+    /// In 2100: no record is ever too old.
+    const BEGAN: u64 = 4_102_444_800_000;
+    const RECORDS: u64 = 1_500;
+    common::replica::run_if_ordered().await;
+    let test = "replicas_killed_while_the_journal_is_sealed_lose_none_of_its_records";
+    let mut random = Random(seed() | 1);
+    println!("KILL_SEED={} chooses the victims", random.0);
+    let fleet = Fleet::new(&Plan { cluster: "test", test, snapshot_entries: 200, traced: false });
+    fleet.start_all().await;
+    for at in BEGAN..BEGAN + RECORDS {
+        // A record that is written twice is the same record.
+        let record = vec![(BOOK.key(at, "run"), "run ".repeat(50))];
+        eventually(async || match fleet.replicas[0].txn(None, Vec::new(), record.clone()).await {
+            Answer::Committed { .. } => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await;
+        if at % 100 == 50 {
+            // The fourth choice is all of them.
+            let choice = random.below(4);
+            let victims = fleet.replicas.get(choice..=choice).unwrap_or(&fleet.replicas);
+            for victim in victims {
+                victim.kill();
+            }
+            for victim in victims {
+                victim.start();
+                victim.wait_until_serving().await;
+            }
+        }
+    }
+    let written: Vec<u64> = (BEGAN..BEGAN + RECORDS).rev().collect();
+    for replica in &fleet.replicas {
+        let times = eventually(async || match replica.ask(Ask::Journal).await {
+            Answer::Journal { times, missing_files: 0 } => Ok(times),
+            other => Err(format!("{other:?}")),
+        });
+        assert_eq!(times.await, written);
+    }
+    let sealed = fleet.replicas[0].folder().join("journal").read_dir().unwrap().count();
+    assert!(sealed > 1, "nothing was tried");
 }
 
 fn seconds() -> Duration {

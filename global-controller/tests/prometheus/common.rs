@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use global_controller::measure::{Answer, Failure, Figures, Sources};
+use global_controller::measure::{Failure, Figures, PrometheusAnswer, Sources};
 use global_controller::remote::Secrets;
 use global_controller::{Credentials, Headers, ServerTls, SourceConfig};
 use tokio::time::Instant;
@@ -41,21 +41,21 @@ pub fn counted(config: SourceConfig, secrets: Secrets) -> (Sources, Figures) {
 }
 
 /// Asks about a moment in the past that is always the same.
-pub async fn ask(sources: &Sources, query: &str) -> Answer {
+pub async fn ask(sources: &Sources, query: &str) -> PrometheusAnswer {
     sources.ask("central", query, 1_700_000_000_250, Instant::now() + PATIENCE).await
 }
 
 pub async fn failure(sources: &Sources, query: &str) -> Failure {
     match ask(sources, query).await {
-        Answer::Failed(failure) => failure,
+        PrometheusAnswer::Failed(failure) => failure,
         answer => panic!("{query} was answered: {answer:?}"),
     }
 }
 
 /// Values of a vector, in the order of its labels.
-pub fn values(answer: &Answer) -> Vec<f64> {
+pub fn values(answer: &PrometheusAnswer) -> Vec<f64> {
     match answer {
-        Answer::Vector(series) => series.iter().map(|(_, value)| *value).collect(),
+        PrometheusAnswer::Vector(series) => series.iter().map(|(_, value)| *value).collect(),
         other => panic!("no vector: {other:?}"),
     }
 }

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use global_controller::measure::{Answer, Failure};
+use global_controller::measure::{Failure, PrometheusAnswer};
 use global_controller::{Credentials, Headers, SourceConfig};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ async fn semantics_27_a_listener_that_never_answers_is_a_timeout_and_then_left_a
     // The asker's deadline wins over timeouts and retries.
     let started = Instant::now();
     let answer = sources.ask("central", "1", 0, started + Duration::from_millis(500)).await;
-    assert_eq!(answer, Answer::Failed(Failure::Timeout));
+    assert_eq!(answer, PrometheusAnswer::Failed(Failure::Timeout));
     assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
 
     // Two failures so far: one that the asker ended says nothing of the server. The fifth is the last.
@@ -69,7 +69,7 @@ async fn a_server_that_fails_for_a_moment_is_tried_again() {
     })
     .await;
     let patient = sources(SourceConfig { retries: 2, ..config(&address) });
-    assert_eq!(ask(&patient, "1").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&patient, "1").await, PrometheusAnswer::Scalar(1.0));
     assert_eq!(asked.load(Ordering::Relaxed), 3);
 
     asked.store(0, Ordering::Relaxed);
@@ -129,7 +129,7 @@ async fn a_server_that_takes_only_get_is_asked_by_get() {
         }
     })
     .await;
-    assert_eq!(ask(&sources(config(&address)), "up").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&sources(config(&address)), "up").await, PrometheusAnswer::Scalar(1.0));
 }
 
 #[tokio::test]
@@ -156,13 +156,13 @@ async fn no_more_questions_than_allowed_are_under_way() {
     .await;
     let sources = sources(SourceConfig { max_concurrent: 3, ..config(&address) });
     let answers = futures::future::join_all((0..12).map(|_| ask(&sources, "1"))).await;
-    assert!(answers.iter().all(|answer| *answer == Answer::Scalar(1.0)), "{answers:?}");
+    assert!(answers.iter().all(|answer| *answer == PrometheusAnswer::Scalar(1.0)), "{answers:?}");
     assert_eq!(most.load(Ordering::SeqCst), 3);
 
     // Who finds no place until its deadline says so. The three before it take longer than that.
     let (soon, late) = (Duration::from_millis(20), Duration::from_secs(20));
     let crowd = [late, late, late, soon].map(|limit| sources.ask("central", "1", 0, Instant::now() + limit));
     let answers = futures::future::join_all(crowd).await;
-    let one = Answer::Scalar(1.0);
-    assert_eq!(answers, [one.clone(), one.clone(), one, Answer::Failed(Failure::Busy)]);
+    let one = PrometheusAnswer::Scalar(1.0);
+    assert_eq!(answers, [one.clone(), one.clone(), one, PrometheusAnswer::Failed(Failure::Busy)]);
 }

@@ -8,7 +8,7 @@ use e2e::harness::{TestFolder, wait_for};
 use e2e::pki::Authority;
 use e2e::progress::Progress;
 use e2e::prometheus::{Prometheus, Setup};
-use global_controller::measure::{Answer, Failure, Labels};
+use global_controller::measure::{Failure, Labels, PrometheusAnswer};
 use global_controller::{Credentials, ServerTls, SourceConfig, User};
 use tokio::time::Instant;
 
@@ -31,21 +31,21 @@ async fn semantics_27_answers_are_plain_values_and_what_is_no_number_stays_none(
     let prometheus = start(folder.path(), None).await;
     let sources = sources(config(prometheus.url()));
 
-    assert_eq!(ask(&sources, "vector(2) / 8").await, Answer::Vector(vec![(Labels::new(), 0.25)]));
-    assert_eq!(ask(&sources, "1 + 1").await, Answer::Scalar(2.0));
-    assert_eq!(ask(&sources, "no_such_series").await, Answer::Vector(Vec::new()));
+    assert_eq!(ask(&sources, "vector(2) / 8").await, PrometheusAnswer::Vector(vec![(Labels::new(), 0.25)]));
+    assert_eq!(ask(&sources, "1 + 1").await, PrometheusAnswer::Scalar(2.0));
+    assert_eq!(ask(&sources, "no_such_series").await, PrometheusAnswer::Vector(Vec::new()));
     assert!(values(&ask(&sources, "vector(0) / 0").await)[0].is_nan());
     assert_eq!(values(&ask(&sources, "vector(1) / 0").await), [f64::INFINITY]);
     assert_eq!(values(&ask(&sources, "vector(-1) / 0").await), [f64::NEG_INFINITY]);
-    assert!(matches!(ask(&sources, "0 / 0").await, Answer::Scalar(value) if value.is_nan()));
+    assert!(matches!(ask(&sources, "0 / 0").await, PrometheusAnswer::Scalar(value) if value.is_nan()));
 
     let several =
         r#"label_replace(vector(1), "cluster", "b", "", "") or label_replace(vector(2), "cluster", "a", "", "")"#;
     let of = |cluster: &str| Labels::from([("cluster".to_owned(), cluster.to_owned())]);
-    assert_eq!(ask(&sources, several).await, Answer::Vector(vec![(of("a"), 2.0), (of("b"), 1.0)]));
+    assert_eq!(ask(&sources, several).await, PrometheusAnswer::Vector(vec![(of("a"), 2.0), (of("b"), 1.0)]));
 
     // The moment is the asker's, to the millisecond.
-    assert_eq!(ask(&sources, "time()").await, Answer::Scalar(1_700_000_000.25));
+    assert_eq!(ask(&sources, "time()").await, PrometheusAnswer::Scalar(1_700_000_000.25));
     prometheus.part().stop().await;
 }
 
@@ -65,7 +65,7 @@ async fn semantics_27_a_query_that_is_wrong_is_refused_in_prometheus_own_words()
     for _ in 0..20 {
         assert!(matches!(failure(&sources, "rate(").await, Failure::BadQuery(_)));
     }
-    assert_eq!(ask(&sources, "1").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&sources, "1").await, PrometheusAnswer::Scalar(1.0));
 
     // Fifty times the same hundred thousand letters.
     let long = format!(r#"label_replace(vector(1), "a", "{}", "", "")"#, "x".repeat(100_000));
@@ -81,7 +81,7 @@ async fn semantics_27_a_server_that_is_gone_is_unreachable_then_left_alone_and_a
     let folder = TestFolder::new("outage").unwrap();
     let prometheus = start(folder.path(), None).await;
     let sources = sources(config(prometheus.url()));
-    assert_eq!(ask(&sources, "1").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&sources, "1").await, PrometheusAnswer::Scalar(1.0));
 
     prometheus.part().stop().await;
     for attempt in 0..5 {
@@ -96,7 +96,7 @@ async fn semantics_27_a_server_that_is_gone_is_unreachable_then_left_alone_and_a
     prometheus.part().start().await.unwrap();
     wait_for("the source to be asked again", PATIENCE, || async {
         let answer = ask(&sources, "1").await;
-        Ok(if answer == Answer::Scalar(1.0) { Ok(()) } else { Err(format!("{answer:?}")) })
+        Ok(if answer == PrometheusAnswer::Scalar(1.0) { Ok(()) } else { Err(format!("{answer:?}")) })
     })
     .await
     .unwrap();
@@ -117,7 +117,7 @@ async fn semantics_27_a_query_that_takes_too_long_is_a_timeout_and_the_server_st
         assert_eq!(failure, Failure::Timeout);
         assert!(started.elapsed() < Duration::from_secs(3), "{:?}", started.elapsed());
     }
-    assert_eq!(ask(&sources, "1").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&sources, "1").await, PrometheusAnswer::Scalar(1.0));
     prometheus.part().stop().await;
 }
 
@@ -147,7 +147,7 @@ async fn semantics_46_certificates_and_passwords_are_checked_on_both_sides() {
     let good = sources(full.clone());
     wait_for("the protected Prometheus", PATIENCE, || async {
         let answer = ask(&good, "1").await;
-        Ok(if answer == Answer::Scalar(1.0) { Ok(()) } else { Err(format!("{answer:?}")) })
+        Ok(if answer == PrometheusAnswer::Scalar(1.0) { Ok(()) } else { Err(format!("{answer:?}")) })
     })
     .await
     .unwrap();
@@ -169,6 +169,6 @@ async fn semantics_46_certificates_and_passwords_are_checked_on_both_sides() {
     assert!(matches!(refused, Failure::Http { status: 401, .. }), "{refused:?}");
     assert!(!refused.to_string().contains("barley"));
     std::fs::write(&password, "open sesame").unwrap();
-    assert_eq!(ask(&rotated, "1").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&rotated, "1").await, PrometheusAnswer::Scalar(1.0));
     prometheus.part().stop().await;
 }

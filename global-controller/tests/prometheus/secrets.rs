@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse as _;
 use e2e::control_plane::Role;
 use e2e::harness::{self, TestFolder};
-use global_controller::measure::{Answer, Failure};
+use global_controller::measure::{Failure, PrometheusAnswer};
 use global_controller::remote::{SECRET_LABEL, Secrets};
 use global_controller::{Credentials, SourceConfig};
 use tokio::net::TcpListener;
@@ -38,7 +38,7 @@ async fn semantics_46_a_secret_is_sent_only_when_it_carries_our_label() {
         sources_with(config, Secrets::of(client.clone(), "default"))
     };
 
-    assert_eq!(ask(&with("labelled", "token"), "1").await, Answer::Scalar(1.0));
+    assert_eq!(ask(&with("labelled", "token"), "1").await, PrometheusAnswer::Scalar(1.0));
     for (name, key, words) in [
         ("plain", "token", "does not carry the label"),
         ("labelled", "other", "no key 'other'"),

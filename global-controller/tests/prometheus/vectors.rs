@@ -1,7 +1,7 @@
 //! Many members in one question, against a real Prometheus: each gets what a question of its own would have yielded.
 
 use e2e::harness::{TestFolder, wait_for};
-use global_controller::measure::{Answer, Labels, Moments, WantedQuery, answers};
+use global_controller::measure::{Labels, Moments, PrometheusAnswer, WantedQuery, answers};
 use global_controller::remote::Secrets;
 use rollout_core::{About, MEMBER_MARK, Query};
 use tokio::time::Instant;
@@ -39,9 +39,9 @@ fn query(template: &str, member: usize) -> Query {
 
 /// The answer in a form that can be compared: NaN is equal to itself here. The label that names the member plays no
 /// part: who asks knows it.
-fn comparable(answer: &Answer) -> String {
+fn comparable(answer: &PrometheusAnswer) -> String {
     match answer {
-        Answer::Vector(series) => {
+        PrometheusAnswer::Vector(series) => {
             let bare = |(labels, value): &(Labels, f64)| {
                 let others = labels.iter().filter(|(name, _)| name.as_str() != "cluster");
                 (others.map(|(name, value)| (name.clone(), value.clone())).collect::<Labels>(), *value)
@@ -73,7 +73,7 @@ async fn semantics_23_many_members_in_one_question_get_what_each_would_have_got_
         QUERIES.iter().flat_map(|template| (0..MEMBERS).map(|member| query(template, member))).collect();
     let wanted: Vec<WantedQuery<'_>> =
         queries.iter().map(|query| WantedQuery { source: "central", query, about: Moments::At(at) }).collect();
-    let together: Vec<Answer> = answers(&sources, &wanted).await.into_iter().flatten().collect();
+    let together: Vec<PrometheusAnswer> = answers(&sources, &wanted).await.into_iter().flatten().collect();
     assert_eq!(together.len(), wanted.len());
     // Three for each query, or one for each member where it has to be.
     assert_eq!(figures.answered("central"), 14 * 3 + 3 * 250, "questions");
@@ -81,7 +81,7 @@ async fn semantics_23_many_members_in_one_question_get_what_each_would_have_got_
     for (one, together) in wanted.iter().zip(&together) {
         let alone = sources.ask(one.source, &one.query.text, at, Instant::now() + PATIENCE).await;
         assert_eq!(comparable(together), comparable(&alone), "{}", one.query.text);
-        with_series += usize::from(matches!(alone, Answer::Vector(series) if !series.is_empty()));
+        with_series += usize::from(matches!(alone, PrometheusAnswer::Vector(series) if !series.is_empty()));
     }
     assert!(with_series > wanted.len() / 2, "{with_series} of {} have series", wanted.len());
 

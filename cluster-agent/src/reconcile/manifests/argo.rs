@@ -1,4 +1,4 @@
-//! Rules for the kinds of Argo, whose words have a meaning of their own. Pure.
+//! Rules for the kinds of Argo, whose words have a meaning of their own. No I/O.
 
 use serde_json::Value;
 

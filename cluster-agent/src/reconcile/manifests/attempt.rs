@@ -1,4 +1,4 @@
-//! Single dry runs: of an apply over what is there, and of one that would make the object anew. Client required.
+//! Single dry runs: of an apply over what is there, and of one that would make the object anew. Does I/O.
 
 use crds::{ObjectRef, short_sha256};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Objects of which a rollout names fields, and that Argo CD or Flux brings back to what Git says. Client required, to read
+//! Objects of which a rollout names fields, and that Argo CD or Flux brings back to what Git says. Does I/O, to read
 //! whether they let go.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

@@ -1,4 +1,4 @@
-//! Sets of fields, as API servers write them down for each field manager, and what an object has in such a set. Pure.
+//! Sets of fields, as API servers write them down for each field manager, and what an object has in such a set. No I/O.
 //!
 //! A field that the API server takes as a whole – a plain value, an atomic list or map, an empty map – is a leaf.
 //! Fields are named in one version of a kind: an object is to be read in the version in which it was applied.

@@ -1,4 +1,4 @@
-//! Taking over what others had set before the rollout: which fields go with them, and who owns the rest. Pure.
+//! Taking over what others had set before the rollout: which fields go with them, and who owns the rest. No I/O.
 //!
 //! Server-side apply removes a field when its manager applies without it, and when nobody else owns it. So what is to
 //! go becomes the rollout's own first, which changes no value; the apply that follows can be tried, and does all at

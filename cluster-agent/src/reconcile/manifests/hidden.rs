@@ -1,5 +1,5 @@
 //! Objects that can't be read because of their kind: whoever converts them, or has them, doesn't answer. They keep nothing
-//! from being set that may bring them back, and nothing from going back. Pure.
+//! from being set that may bring them back, and nothing from going back. No I/O.
 
 use crds::ObjectRef;
 
@@ -10,7 +10,7 @@ use super::wanted::WantedObjects;
 use crate::cluster;
 
 /// An object that can't be read, with the reason.
-pub(super) type Hidden = (ObjectRef, cluster::Error);
+pub(super) type HiddenObject = (ObjectRef, cluster::Error);
 
 /// The error that hides one object; else what keeps the whole look from going on. Kinds of Kubernetes itself, whose groups
 /// have no dot, need nobody else.
@@ -52,7 +52,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::super::fixtures::{OURS, as_read, config, config_ref, lives, ours};
-    use super::super::state::{SavedObject, Snapshot, State};
+    use super::super::state::{ManifestState, SavedObject, Snapshot};
     use super::super::store::StoredState;
     use super::super::trial::Trials;
     use super::super::wanted::wanted;
@@ -80,7 +80,7 @@ mod tests {
         cluster::api_error(500, message)
     }
 
-    fn look(assignment: &Assignment, state: State, lives: Lives) -> Look<'_> {
+    fn look(assignment: &Assignment, state: ManifestState, lives: Lives) -> Look<'_> {
         let mut wanted = wanted(assignment, &state, "").unwrap();
         let hidden = vec![(crds::Manifest(valve()).object(), error())];
         leave_out(&mut wanted, hidden.iter().map(|(object, _)| object));
@@ -93,11 +93,11 @@ mod tests {
     #[test]
     fn objects_that_a_broken_definition_hides_do_not_keep_it_from_being_mended() {
         let mends = Assignment::of(&accepted(&as_read(&[definition(), valve()]).spec, None));
-        let mut look = look(&mends, State::default(), Lives::default());
+        let mut look = look(&mends, ManifestState::default(), Lives::default());
         assert_eq!(look.wanted.objects.len(), 1, "the definition");
         assert!(look.blocked().is_none());
         let other = Assignment::of(&accepted(&as_read(&[config("a", json!({})), valve()]).spec, None));
-        let error = self::look(&other, State::default(), Lives::default()).blocked().unwrap();
+        let error = self::look(&other, ManifestState::default(), Lives::default()).blocked().unwrap();
         assert!(error.to_string().contains("Valve shop/main") && error.may_last());
     }
 
@@ -107,7 +107,7 @@ mod tests {
         let set = FieldSet::of(OURS, &old).unwrap();
         let kept = SavedObject::of(&config_ref("a"), Some(&old), set, true);
         let snapshot = Some(Snapshot { id: "before".to_owned(), objects: vec![kept] });
-        let state = State { snapshot, ..State::default() };
+        let state = ManifestState { snapshot, ..ManifestState::default() };
         let mut spec = as_read(&[]).spec;
         spec.intent = Intent::Return;
         let back = Assignment::of(&accepted(&spec, None));

@@ -1,9 +1,9 @@
-//! Problems that keep objects from being set or removed, and the rule by which they are reported. Pure.
+//! Problems that keep objects from being set or removed, and the rule by which they are reported. No I/O.
 
 use crds::{Intent, OnDrift};
 
 use super::super::Error;
-use super::super::ladder::Answer;
+use super::super::ladder::Assessment;
 use super::Halt;
 use crate::assignment::Assignment;
 use crate::logging::with_causes;
@@ -54,13 +54,13 @@ impl Halt {
 }
 
 /// The answer when objects of earlier revisions are to go and one can't be removed: a member that is well stays so.
-pub(super) fn unremoved(answer: Answer, hitch: Option<String>) -> Answer {
+pub(super) fn unremoved(answer: Assessment, hitch: Option<String>) -> Assessment {
     let Some(hitch) = hitch else { return answer };
     let message = format!(
         "{}; not all that is not wanted any more could be removed, which is tried again: {hitch}",
         answer.message
     );
-    Answer { message, ..answer }
+    Assessment { message, ..answer }
 }
 
 /// True if it is reported that a look failed: an assignment that sets something says so, as its deadline runs
@@ -79,7 +79,7 @@ pub(super) fn is_told(assignment: &Assignment, error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crds::{Fence, Outcome, RolloutAssignmentStatus};
+    use crds::{Fence, ReportOutcome, RolloutAssignmentStatus};
 
     use super::super::super::ladder::{self, stumbles};
     use super::super::fixtures;
@@ -131,10 +131,10 @@ mod tests {
     #[test]
     fn semantics_20_a_member_is_not_refused_for_what_cannot_be_removed() {
         let healthy =
-            ladder::answer(&as_read(Intent::Apply), None, Outcome::Healthy, "1 of 1 objects ready".to_owned());
+            ladder::answer(&as_read(Intent::Apply), None, ReportOutcome::Healthy, "1 of 1 objects ready".to_owned());
         assert_eq!(unremoved(healthy.clone(), None), healthy);
         let answer = unremoved(healthy, Some(Halt::Refused("ConfigMap shop/a: no".to_owned()).message()));
-        assert_eq!(answer.outcome, Outcome::Healthy);
+        assert_eq!(answer.outcome, ReportOutcome::Healthy);
         assert!(
             answer.message.starts_with("1 of 1 objects ready; ") && answer.message.ends_with(": ConfigMap shop/a: no")
         );
@@ -148,11 +148,11 @@ mod tests {
         assert_eq!(Halt::Failed(failed(500)).message(), message);
         let answer = stumbles(&assignment, crds::WorkloadObservation::default(), "failed".to_owned());
         let said = (answer.outcome, answer.message.as_str(), answer.gives_up);
-        assert_eq!(said, (Outcome::Progressing, "failed", false));
+        assert_eq!(said, (ReportOutcome::Progressing, "failed", false));
         assignment.overdue = true;
         assert!(is_told(&assignment, &failed(409)) && is_told(&assignment, &failed(500)));
         let answer = stumbles(&assignment, crds::WorkloadObservation::default(), "failed".to_owned());
-        assert_eq!((answer.outcome, answer.gives_up), (Outcome::Progressing, true));
+        assert_eq!((answer.outcome, answer.gives_up), (ReportOutcome::Progressing, true));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Jobs that have ended. One that is gone since then, as it deletes itself or somebody tidies up, is no drift, and is never
-//! made again: it has done its work, or it has failed. Pure, but for the Events that tell of it.
+//! made again: it has done its work, or it has failed. No I/O, but for the Events that tell of it.
 
 use crds::{Intent, ObjectRef, short_sha256};
 
@@ -7,7 +7,7 @@ use super::super::ladder::going;
 use super::super::{Error, Reconciler};
 use super::readiness::{Readiness, text};
 use super::sight::{Live, Lives};
-use super::state::State;
+use super::state::ManifestState;
 use super::wanted::{WantedObject, WantedObjects};
 use crate::assignment::{Assignment, EndedJob};
 
@@ -21,7 +21,7 @@ fn is_job(object: &ObjectRef) -> bool {
 impl Reconciler {
     /// Jobs that the rollout has applied, that are gone, and of which an Event says how they have ended: one that deletes
     /// itself at once is never seen so.
-    pub(super) async fn ended_jobs(&self, state: &State, lives: &Lives) -> Result<Vec<EndedJob>, Error> {
+    pub(super) async fn ended_jobs(&self, state: &ManifestState, lives: &Lives) -> Result<Vec<EndedJob>, Error> {
         let mut ended = Vec::new();
         for entry in state.inventory.iter().filter(|entry| is_job(&entry.object)) {
             let is_gone = lives.get(&entry.object).is_none();
@@ -41,7 +41,12 @@ fn mark(target: &WantedObject) -> String {
 }
 
 /// True if a missing object is a Job that was complete. On the way back that is one that was ready before.
-pub(super) fn is_done(assignment: &Assignment, target: &WantedObject, state: &State, live: Option<&Live>) -> bool {
+pub(super) fn is_done(
+    assignment: &Assignment,
+    target: &WantedObject,
+    state: &ManifestState,
+    live: Option<&Live>,
+) -> bool {
     if live.is_some() || !is_job(&target.object) {
         return false;
     }
@@ -53,7 +58,7 @@ pub(super) fn is_done(assignment: &Assignment, target: &WantedObject, state: &St
 }
 
 /// True if an Event has told of this very Job, and not of one of that name with another manifest.
-fn is_told(assignment: &Assignment, target: &WantedObject, state: &State) -> bool {
+fn is_told(assignment: &Assignment, target: &WantedObject, state: &ManifestState) -> bool {
     let is_same = state.entry(&target.object).is_some_and(|entry| entry.body.as_ref() == Some(&target.body));
     is_same && assignment.ended_jobs.iter().any(|job| job.object.is_same(&target.object) && job.failure.is_none())
 }
@@ -66,7 +71,12 @@ pub(super) fn failure<'a>(assignment: &'a Assignment, target: &WantedObject, liv
 }
 
 /// All Jobs that are known to be complete, the latest last.
-pub(super) fn completed(assignment: &Assignment, wanted: &WantedObjects, state: &State, lives: &Lives) -> Vec<String> {
+pub(super) fn completed(
+    assignment: &Assignment,
+    wanted: &WantedObjects,
+    state: &ManifestState,
+    lives: &Lives,
+) -> Vec<String> {
     let mut known = assignment.status.as_ref().map(|status| status.completed_jobs.clone()).unwrap_or_default();
     if wanted.is_return {
         return known;
@@ -107,7 +117,7 @@ mod tests {
 
     #[test]
     fn semantics_22_a_job_that_was_complete_is_never_made_again_and_another_one_is() {
-        let state = State::default();
+        let state = ManifestState::default();
         let first = as_read(&job("v1"), &[]);
         let target = wanted(&first, &state, "").unwrap();
         let mut value = job("v1");
@@ -128,7 +138,7 @@ mod tests {
     #[test]
     fn semantics_22_a_job_that_deletes_itself_at_once_is_known_by_its_event() {
         let mut assignment = as_read(&job("v1"), &[]);
-        let target = wanted(&assignment, &State::default(), "").unwrap();
+        let target = wanted(&assignment, &ManifestState::default(), "").unwrap();
         assignment.ended_jobs = vec![EndedJob { object: target.objects[0].object.clone(), failure: None }];
         let entry = |body: &str| Entry {
             object: target.objects[0].object.clone(),
@@ -137,7 +147,7 @@ mod tests {
             body: Some(body.to_owned()),
             seen: None,
         };
-        let with = |body: &str| State { inventory: vec![entry(body)], ..State::default() };
+        let with = |body: &str| ManifestState { inventory: vec![entry(body)], ..ManifestState::default() };
         let same = with(&target.objects[0].body);
         assert!(is_done(&assignment, &target.objects[0], &same, None));
         assert_eq!(completed(&assignment, &target, &same, &Lives::default()).len(), 1);
@@ -147,11 +157,11 @@ mod tests {
     #[test]
     fn semantics_22_a_job_that_has_failed_and_is_gone_is_told_of_and_does_not_run_again() {
         let mut assignment = as_read(&job("v1"), &[]);
-        let target = wanted(&assignment, &State::default(), "").unwrap().objects[0].clone();
+        let target = wanted(&assignment, &ManifestState::default(), "").unwrap().objects[0].clone();
         let failure = Some("BackoffLimitExceeded: no".to_owned());
         assignment.ended_jobs = vec![EndedJob { object: target.object.clone(), failure }];
         assert_eq!(super::failure(&assignment, &target, None), Some("BackoffLimitExceeded: no"));
-        assert!(!is_done(&assignment, &target, &State::default(), None));
+        assert!(!is_done(&assignment, &target, &ManifestState::default(), None));
         assignment.spec.intent = Intent::Return;
         assert_eq!(super::failure(&assignment, &target, None), None, "no matter on the way back");
     }

@@ -1,4 +1,4 @@
-//! Judging live objects, with what has to be asked for beside them: nodes, pods, storage classes. Client required; the
+//! Judging live objects, with what has to be asked for beside them: nodes, pods, storage classes. Does I/O; the
 //! rules themselves are pure.
 
 use crds::HealthCheckExpr;

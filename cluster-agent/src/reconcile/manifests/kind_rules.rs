@@ -1,4 +1,4 @@
-//! Rules for single kinds that take more than a line of the [table](super::rules). Pure.
+//! Rules for single kinds that take more than a line of the [table](super::rules). No I/O.
 
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;

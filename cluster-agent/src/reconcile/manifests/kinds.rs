@@ -1,4 +1,4 @@
-//! The kinds that the member's API server has, and where their objects are. Client required.
+//! The kinds that the member's API server has, and where their objects are. Does I/O.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! Single objects of any kind: reading, applying and deleting them. Client required; the body of an apply is pure.
+//! Single objects of any kind: reading, applying and deleting them. Does I/O; the body of an apply is pure.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Single fields of an object that exists: what a rollout names of it, instead of a whole manifest. Pure.
+//! Single fields of an object that exists: what a rollout names of it, instead of a whole manifest. No I/O.
 
 use std::collections::BTreeMap;
 

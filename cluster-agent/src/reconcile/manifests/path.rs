@@ -1,4 +1,4 @@
-//! The path to a field within an object, step by step, in the words of managed fields (`fieldsV1`). Pure.
+//! The path to a field within an object, step by step, in the words of managed fields (`fieldsV1`). No I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;

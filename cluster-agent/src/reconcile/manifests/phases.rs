@@ -1,4 +1,4 @@
-//! The order in which objects are applied and deleted, and the kinds that may be deleted at all. Pure.
+//! The order in which objects are applied and deleted, and the kinds that may be deleted at all. No I/O.
 
 use crds::ObjectRef;
 

@@ -1,6 +1,6 @@
 //! The readiness of an object, by what it says itself: workloads of apps/v1 as in [`super::super::health`], everything
 //! else by conditions that mean the same on every kind, as kstatus defines them (sigs.k8s.io/cli-utils), and then by
-//! the rule for its [kind](super::rules). Pure.
+//! the rule for its [kind](super::rules). No I/O.
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use serde::Deserialize;

@@ -1,4 +1,4 @@
-//! The messages about objects that the API server doesn't take. Pure.
+//! The messages about objects that the API server refuses. No I/O.
 
 use crds::ObjectRef;
 use kube::core::response::StatusCause;
@@ -8,15 +8,15 @@ use super::fields::{managed_paths, owner_of};
 use super::path::FieldPath;
 use crate::cluster::{ContestedField, Error};
 
-/// The number of things that one message names, of all that it counts.
+/// The most items that one message lists before "and N more".
 const MOST_NAMED: usize = 3;
 
 /// The longest value that a message repeats, in characters.
 const LONGEST_VALUE: usize = 60;
 
-/// The longest value that is left before the reason of an invalid field, in bytes: the hub shows the beginning of a
-/// message.
-const LONGEST_CAUSE: usize = 25;
+/// The longest value that a message keeps before the reason of an invalid field, in bytes. A longer one is left out,
+/// since the hub shows only the beginning of a message.
+const LONGEST_INVALID_VALUE: usize = 25;
 
 /// The message about fields that belong to others; the texts are those of [`claim`] and [`removal`].
 pub(super) fn contested(object: &ObjectRef, fields: Vec<String>) -> String {
@@ -35,7 +35,7 @@ pub(super) fn claim(field: &ContestedField, live: &Value, would: &Value) -> Stri
 }
 
 /// The message about one field that `kubectl apply` has set and that the manifest leaves out: it would go back to what it
-/// is in the `fresh` object.
+/// is in `fresh`, the object as it would be if it were created anew.
 pub(super) fn removal(path: &FieldPath, live: &Value, fresh: Option<&Value>) -> String {
     let owner = owner_of(live, path, "").unwrap_or("kubectl apply");
     let change = match (path.find(live), fresh.and_then(|fresh| path.find(fresh))) {
@@ -50,7 +50,7 @@ fn short(value: &Value) -> String {
     if text.chars().count() <= LONGEST_VALUE { text } else { text.chars().take(LONGEST_VALUE).chain(['…']).collect() }
 }
 
-/// The message about an object that nobody has enabled where the agent is installed.
+/// The message about an object whose kind or namespace the agent's chart doesn't allow.
 pub(super) fn not_enabled(object: &ObjectRef) -> String {
     let place = match object.namespace.as_str() {
         "" => "manifests.cluster".to_owned(),
@@ -60,7 +60,7 @@ pub(super) fn not_enabled(object: &ObjectRef) -> String {
     format!("{object}: the agent may not apply it; enable {} of {group} in {place} of the agent's chart", object.kind)
 }
 
-/// The message about an object that is refused; none when it may be taken the next time.
+/// The message about an object that is refused; none for an error that is worth a retry.
 pub(super) fn refused(object: &ObjectRef, error: &Error) -> Option<String> {
     let fields = error.contested();
     if !fields.is_empty() {
@@ -76,8 +76,7 @@ pub(super) fn refused(object: &ObjectRef, error: &Error) -> Option<String> {
     Some(format!("{object}: {}", invalid(error).unwrap_or_else(|| message.to_owned())))
 }
 
-/// The message about an object that is invalid: field by field, without long values, behind which nobody finds the
-/// reason.
+/// The message about an object that is invalid: field by field, without long values, which would bury the reason.
 fn invalid(error: &Error) -> Option<String> {
     let Error::Answer { code: 422, causes, .. } = error else { return None };
     let text = |cause: &StatusCause| format!("{}: {}", cause.field, without_value(&cause.message));
@@ -92,10 +91,10 @@ fn without_value(message: &str) -> &str {
     let mut values = serde_json::Deserializer::from_str(rest).into_iter::<serde::de::IgnoredAny>();
     let end = if matches!(values.next(), Some(Ok(_))) { values.byte_offset() } else { rest.rfind(": ").unwrap_or(0) };
     let reason = rest.get(end..).and_then(|reason| reason.strip_prefix(": "));
-    reason.filter(|_| end > LONGEST_CAUSE).unwrap_or(message)
+    reason.filter(|_| end > LONGEST_INVALID_VALUE).unwrap_or(message)
 }
 
-/// The message about all that was found before anything was applied.
+/// The message that sums up the problems found before anything was applied.
 pub(super) fn all(contested: Vec<String>, refused: Vec<String>) -> Option<String> {
     let is_contested = !contested.is_empty();
     let all: Vec<String> = contested.into_iter().chain(refused).collect();
@@ -106,7 +105,7 @@ pub(super) fn all(contested: Vec<String>, refused: Vec<String>) -> Option<String
     Some(format!("nothing was applied: {}{remedy}", listed(all)))
 }
 
-/// The message about objects that the API server would not take back.
+/// The message about objects that the API server refuses during a return.
 pub(super) fn way_back(refused: Vec<String>) -> Option<String> {
     (!refused.is_empty()).then(|| listed(refused))
 }

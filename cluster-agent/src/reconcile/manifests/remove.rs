@@ -1,4 +1,4 @@
-//! Leaving objects that are not wanted any more. Client required.
+//! Leaving objects that are not wanted any more. Does I/O.
 
 use crds::ObjectRef;
 use serde_json::Value;

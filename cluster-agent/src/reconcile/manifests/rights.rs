@@ -1,4 +1,4 @@
-//! The check whether the agent may make objects of a kind. Client required.
+//! The check whether the agent may make objects of a kind. Does I/O.
 //!
 //! For images it may change any workload. Whole objects take more: who installs the agent names namespaces and kinds
 //! (rule 47), and only there it may create them. So that counts for objects that are there as well.

@@ -1,5 +1,5 @@
 //! The rules that tell whether objects of a kind work: one table for all kinds that the agent knows more of than their
-//! conditions. Pure.
+//! conditions. No I/O.
 //!
 //! The meaning is that of each project's own controllers, as kstatus, Flux and Argo CD read it too. Workloads of
 //! apps/v1 are judged in [`super::super::health`].

@@ -1,5 +1,5 @@
 //! The field in which an object says how many replicas it is to have: autoscalers change it, and a manifest may leave it
-//! to them. Pure.
+//! to them. No I/O.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use serde_json::{Map, Value};

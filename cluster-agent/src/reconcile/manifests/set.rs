@@ -1,4 +1,4 @@
-//! Applying the objects of a rollout, in their order. Client required.
+//! Applying the objects of a rollout, in their order. Does I/O.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! The objects of a rollout, held against what they are to be, and what is said of them. Pure.
+//! The objects of a rollout, held against what they are to be, and what is said of them. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::fields::{FieldSet, owner_of};
 use super::jobs;
 use super::readiness::Readiness;
 use super::scale::ReplicasPath;
-use super::state::{SavedObject, State, id, is_going};
+use super::state::{ManifestState, SavedObject, id, is_going};
 use super::wanted::{WantedObject, WantedObjects};
 use crate::assignment::Assignment;
 
@@ -62,7 +62,7 @@ pub struct ObjectsComparison<'a> {
     /// The state that the objects are to have.
     pub wanted: &'a WantedObjects,
     /// The record of what was applied.
-    pub state: &'a State,
+    pub state: &'a ManifestState,
     /// The objects as they are now.
     pub lives: &'a Lives,
     /// The objects that are there, as they would be if they were applied by force; those that are as they are to be are

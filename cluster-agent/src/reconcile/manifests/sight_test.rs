@@ -1,9 +1,9 @@
 //! Tests of what is decided about objects, and of what is said of them.
 
-use crds::{Outcome, RolloutAssignment};
+use crds::{ReportOutcome, RolloutAssignment};
 use serde_json::json;
 
-use super::super::super::ladder::{Answer, Next, next};
+use super::super::super::ladder::{Assessment, Next, next};
 use super::super::fixtures::{OURS, as_read, config, config_ref, live, lives, made, managed, ours};
 use super::super::readiness;
 use super::super::state::Entry;
@@ -15,8 +15,8 @@ use crate::assignment::fixtures::{accepted, answered};
 struct Case {
     assignment: RolloutAssignment,
     /// The answer under this fence, and the hash of what was applied by then.
-    answered: Option<(Outcome, Option<&'static str>)>,
-    state: State,
+    answered: Option<(ReportOutcome, Option<&'static str>)>,
+    state: ManifestState,
     lives: Lives,
     would: BTreeMap<ObjectRef, Value>,
 }
@@ -25,7 +25,7 @@ impl Case {
     /// A case in which these `ConfigMap`s are to be applied.
     fn new(objects: &[Value], all: &[(&str, Option<Value>)]) -> Self {
         let (assignment, lives) = (as_read(objects), lives(all));
-        Self { assignment, answered: None, state: State::default(), lives, would: BTreeMap::new() }
+        Self { assignment, answered: None, state: ManifestState::default(), lives, would: BTreeMap::new() }
     }
 
     /// A case in which one object was applied: "a" with x = 1, of which this is what is there now.
@@ -33,7 +33,7 @@ impl Case {
         let manifest = config("a", json!({"x": "1"}));
         let then = ours("a", "u1", json!({"x": "1"}));
         let mut case = Self::new(std::slice::from_ref(&manifest), &[("a", now)]);
-        case.answered = Some((Outcome::Healthy, Some("wanted")));
+        case.answered = Some((ReportOutcome::Healthy, Some("wanted")));
         let body = Some(super::super::wanted::hash(&manifest));
         case.state.note(Entry { body, seen: Some(seen(&then, OURS)), ..made("a") });
         case.would.insert(config_ref("a"), then);
@@ -61,7 +61,7 @@ impl Case {
         self.with(|assignment, seen| next(assignment, seen))
     }
 
-    fn answer(&self) -> Answer {
+    fn answer(&self) -> Assessment {
         match self.next() {
             Next::Answer(answer) => answer,
             Next::Set { drifted } => panic!("no answer, but sets it, drifted: {drifted}"),
@@ -79,7 +79,7 @@ fn semantics_13_objects_are_applied_over_what_was_observed_and_over_nothing_else
     observe.assignment.spec.intent = Intent::Observe;
     let answer = observe.answer();
     let seen = answer.workload.unwrap();
-    assert_eq!((answer.outcome, seen.desired, seen.ready, seen.healthy), (Outcome::Observed, 2, 1, true));
+    assert_eq!((answer.outcome, seen.desired, seen.ready, seen.healthy), (ReportOutcome::Observed, 2, 1, true));
     let mut case = Case { assignment: observe.assignment.clone(), ..observe };
     case.assignment.spec.intent = Intent::Apply;
     case.assignment.spec.expected_hash = seen.snapshot;
@@ -88,13 +88,13 @@ fn semantics_13_objects_are_applied_over_what_was_observed_and_over_nothing_else
     case.lives.0[0].1.as_mut().unwrap().value["data"]["y"] = "1".into();
     assert_eq!(case.next(), Next::Set { drifted: false });
     case.lives.0[0].1.as_mut().unwrap().value["data"]["x"] = "9".into();
-    assert_eq!(case.answer().outcome, Outcome::PreviousChanged);
+    assert_eq!(case.answer().outcome, ReportOutcome::PreviousChanged);
     // Unless it had begun already.
     case.state.begin("wanted", &case.assignment.spec.rollout.clone(), &[]);
     assert_eq!(case.next(), Next::Set { drifted: false });
     // For another run.
     case.assignment.spec.rollout.run += 1;
-    assert_eq!(case.answer().outcome, Outcome::PreviousChanged);
+    assert_eq!(case.answer().outcome, ReportOutcome::PreviousChanged);
 }
 
 #[test]
@@ -129,9 +129,9 @@ fn semantics_20_what_is_being_deleted_counts_as_missing() {
     let objects = vec![SavedObject::of(&config_ref("a"), Some(&there), set, false)];
     case.state.snapshot = Some(super::super::state::Snapshot { id: "before".to_owned(), objects });
     case.assignment.spec.intent = Intent::Return;
-    assert_eq!(case.answer().outcome, Outcome::Progressing);
+    assert_eq!(case.answer().outcome, ReportOutcome::Progressing);
     case.lives = lives(&[("a", Some(there))]);
-    assert_eq!(case.answer().outcome, Outcome::Healthy);
+    assert_eq!(case.answer().outcome, ReportOutcome::Healthy);
 }
 
 #[test]
@@ -139,15 +139,15 @@ fn what_is_applied_is_judged_by_whether_it_is_ready() {
     let there = ours("a", "u1", json!({"x": "1"}));
     let mut case = Case::applied(Some(there));
     let answer = case.answer();
-    assert_eq!((answer.outcome, answer.message.as_str()), (Outcome::Healthy, "1 of 1 objects ready"));
+    assert_eq!((answer.outcome, answer.message.as_str()), (ReportOutcome::Healthy, "1 of 1 objects ready"));
     assert_eq!(answer.applied_hash.as_deref(), Some("wanted"));
     let live = case.lives.0[0].1.as_mut().unwrap();
     live.readiness = Readiness::InProgress("1 of 3 pods updated".to_owned());
     let answer = case.answer();
     let message = "0 of 1 objects ready; ConfigMap shop/a: 1 of 3 pods updated";
-    assert_eq!((answer.outcome, answer.message.as_str()), (Outcome::Progressing, message));
+    assert_eq!((answer.outcome, answer.message.as_str()), (ReportOutcome::Progressing, message));
     case.lives.0[0].1.as_mut().unwrap().readiness = Readiness::Held("old pods are left".to_owned());
-    assert_eq!(case.answer().outcome, Outcome::PodDeletionByOwner);
+    assert_eq!(case.answer().outcome, ReportOutcome::PodDeletionByOwner);
 }
 
 #[test]
@@ -186,11 +186,11 @@ fn semantics_22_drift_is_repaired_or_reported_with_who_has_changed_what() {
     case.assignment.spec.on_drift = OnDrift::Report;
     let answer = case.answer();
     let message = "kubectl-edit has changed ConfigMap shop/a .data.x";
-    assert_eq!((answer.outcome, answer.message.as_str()), (Outcome::Drifted, message));
+    assert_eq!((answer.outcome, answer.message.as_str()), (ReportOutcome::Drifted, message));
     // One that only owns what is still there has changed nothing.
     let same = vec![managed(OURS, "Apply", 1, &[]), managed("kubectl-edit", "Update", 2, &["x"])];
     case.lives = lives(&[("a", Some(live("a", "u1", json!({"x": "1"}), same)))]);
-    assert_eq!(case.answer().outcome, Outcome::Healthy);
+    assert_eq!(case.answer().outcome, ReportOutcome::Healthy);
     // What the API server would make of it is not known.
     case.would.clear();
     assert_eq!(case.answer().message, "somebody has changed ConfigMap shop/a");
@@ -210,7 +210,7 @@ fn semantics_22_one_change_too_many_names_who_made_it() {
     let Next::Answer(answer) = said else { panic!("{said:?}") };
     let message =
         "kubectl-edit has changed what was set 3 times within 60 minutes, the last time ConfigMap shop/a .data.x";
-    assert_eq!((answer.outcome, answer.message.as_str()), (Outcome::Contended, message));
+    assert_eq!((answer.outcome, answer.message.as_str()), (ReportOutcome::Contended, message));
 }
 
 #[test]

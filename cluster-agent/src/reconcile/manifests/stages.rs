@@ -1,5 +1,5 @@
 //! Changes that go on in stages: an object that is refused only because another one of the same change is not there
-//! yet. Pure.
+//! yet. No I/O.
 
 use crds::ObjectRef;
 use serde_json::Value;

@@ -13,7 +13,7 @@ use super::fields::{FieldSet, managed, text};
 /// The record of one rollout.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct State {
+pub struct ManifestState {
     /// The objects as they were when the rollout first touched them; none: nobody knows.
     #[serde(default)]
     pub snapshot: Option<Snapshot>,
@@ -135,7 +135,7 @@ pub fn is_going(live: &Value) -> bool {
     live.pointer("/metadata/deletionTimestamp").is_some_and(|since| !since.is_null())
 }
 
-impl State {
+impl ManifestState {
     /// The entry about an object; none if nothing is known of it.
     pub fn entry(&self, object: &ObjectRef) -> Option<&Entry> {
         self.inventory.iter().find(|entry| entry.object.is_same(object))

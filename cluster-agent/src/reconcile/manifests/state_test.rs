@@ -18,8 +18,8 @@ fn kept(name: &str, live: Option<&Value>, keys: &[&str]) -> SavedObject {
     SavedObject::of(&config_ref(name), live, set(keys), true)
 }
 
-fn with_snapshot(objects: Vec<SavedObject>) -> State {
-    State { snapshot: Some(Snapshot { id: "before".to_owned(), objects }), ..State::default() }
+fn with_snapshot(objects: Vec<SavedObject>) -> ManifestState {
+    ManifestState { snapshot: Some(Snapshot { id: "before".to_owned(), objects }), ..ManifestState::default() }
 }
 
 #[test]
@@ -59,12 +59,12 @@ fn semantics_13_what_was_first_found_stays_and_what_is_touched_later_is_added() 
 fn semantics_13_a_lost_record_is_not_made_up_from_what_is_there_now() {
     let a = ours("a", "u1", json!({"x": "1"}));
     let now = [kept("a", Some(&a), &["x"])];
-    let mut state = State::default();
+    let mut state = ManifestState::default();
     state.keep(Some("lost"), (id(&now), &now), true);
     assert_eq!(state.snapshot, None);
     // What is observed is known, whoever has set it.
     for previous in [Some(id(&now)), None] {
-        let mut state = State::default();
+        let mut state = ManifestState::default();
         state.keep(previous.as_deref(), (id(&now), &now), true);
         assert_eq!(state.snapshot(&id(&now)).unwrap().objects, now);
     }
@@ -75,7 +75,7 @@ fn semantics_13_what_changed_before_it_was_first_touched_is_kept_as_it_is_then()
     let a = ours("a", "u1", json!({"x": "1"}));
     let now = [kept("a", Some(&a), &["x"])];
     // An assignment before was refused, and nothing was applied; or it is the next run after one that succeeded.
-    for (mut state, is_touched) in [(State::default(), false), (with_snapshot(Vec::new()), true)] {
+    for (mut state, is_touched) in [(ManifestState::default(), false), (with_snapshot(Vec::new()), true)] {
         state.keep(Some("observed for another revision"), (id(&now), &now), is_touched);
         assert_eq!(state.snapshot("observed for another revision").unwrap().objects, now);
     }
@@ -84,10 +84,10 @@ fn semantics_13_what_changed_before_it_was_first_touched_is_kept_as_it_is_then()
 #[test]
 fn what_is_about_to_be_applied_is_written_down_without_forgetting_what_was() {
     let known = Entry { body: Some("body".to_owned()), ..made("a") };
-    let mut state = State {
+    let mut state = ManifestState {
         inventory: vec![known.clone()],
         left_behind: vec![config_ref("b"), config_ref("z")],
-        ..State::default()
+        ..ManifestState::default()
     };
     let a = ours("a", "u1", json!({}));
     state.begin("wanted", &run(1), &[kept("a", Some(&a), &[]), kept("b", None, &[])]);
@@ -120,14 +120,14 @@ fn semantics_20_after_a_crash_only_what_we_were_first_to_write_is_our_making() {
     ];
     for (managed, uid, created) in rows {
         let live = live("a", "u1", json!({}), managed);
-        let mut state = State { inventory: vec![entry(None)], ..State::default() };
+        let mut state = ManifestState { inventory: vec![entry(None)], ..ManifestState::default() };
         state.catch_up(OURS, |_| Some(&live));
         assert_eq!((state.inventory[0].uid.as_deref(), state.inventory[0].created), (uid, created), "{live}");
     }
     // Made again after somebody had deleted it; and what was noted is not found out again.
     for (noted, created) in [("another", true), ("u1", false)] {
         let live = live("a", "u1", json!({}), vec![us()]);
-        let mut state = State { inventory: vec![entry(Some(noted))], ..State::default() };
+        let mut state = ManifestState { inventory: vec![entry(Some(noted))], ..ManifestState::default() };
         state.catch_up(OURS, |_| Some(&live));
         assert_eq!(state.inventory, [Entry { created, ..entry(Some("u1")) }]);
     }
@@ -139,12 +139,12 @@ fn a_state_is_read_as_it_was_written() {
     let mut state = with_snapshot(vec![kept("a", Some(&a), &["x"]), kept("b", None, &[])]);
     state.begin("wanted", &run(1), &[kept("a", Some(&a), &["x"])]);
     let text = serde_json::to_string(&state).unwrap();
-    assert_eq!(serde_json::from_str::<State>(&text).unwrap(), state);
+    assert_eq!(serde_json::from_str::<ManifestState>(&text).unwrap(), state);
 }
 
 #[test]
 fn semantics_20_what_another_rollout_of_the_same_name_has_made_is_not_for_this_one_to_remove() {
-    let mut left = State::default();
+    let mut left = ManifestState::default();
     left.keep(None, (id(&[]), &[]), false);
     left.begin("wanted", &run(1), &[]);
     let name = left.snapshot.as_ref().unwrap().id.clone();
@@ -156,17 +156,18 @@ fn semantics_20_what_another_rollout_of_the_same_name_has_made_is_not_for_this_o
     };
     assert_eq!(after(&run(2), None), left, "its own next run");
     assert_eq!(after(&recreated, Some(&name)), left, "one that goes on for it");
-    assert_eq!(after(&recreated, None), State::default());
-    assert_eq!(after(&recreated, Some("another")), State::default());
+    assert_eq!(after(&recreated, None), ManifestState::default());
+    assert_eq!(after(&recreated, Some("another")), ManifestState::default());
 }
 
 #[test]
 fn semantics_13_what_was_begun_counts_for_its_own_run_only() {
-    let mut state = State::default();
+    let mut state = ManifestState::default();
     assert!(!state.has_begun("wanted", &run(1)));
     state.begin("wanted", &run(1), &[]);
     let recreated = AssignedRollout { uid: "uid-2".to_owned(), ..run(1) };
-    let said = |state: &State, hash: &str| [run(1), run(2), recreated.clone()].map(|run| state.has_begun(hash, &run));
+    let said =
+        |state: &ManifestState, hash: &str| [run(1), run(2), recreated.clone()].map(|run| state.has_begun(hash, &run));
     assert_eq!(said(&state, "wanted"), [true, false, false]);
     assert_eq!(said(&state, "other"), [false; 3]);
     state.begin("before", &run(1), &[]);
@@ -174,6 +175,6 @@ fn semantics_13_what_was_begun_counts_for_its_own_run_only() {
     // All is back without anything having been set; what is applied next is held against what was observed.
     assert!(state.end_other("another") && !state.end_other("another"));
     assert_eq!(said(&state, "before"), [false; 3]);
-    let done: State = serde_json::from_value(json!({"applying": null})).unwrap();
+    let done: ManifestState = serde_json::from_value(json!({"applying": null})).unwrap();
     assert!(!done.has_begun("wanted", &run(1)));
 }

@@ -1,4 +1,4 @@
-//! The `ConfigMap` that keeps the [`State`] of one rollout. Calls the member's API server.
+//! The `ConfigMap` that keeps the [`ManifestState`] of one rollout. Calls the member's API server.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, Client};
 
-use super::state::State;
+use super::state::ManifestState;
 use crate::cluster::{self, call};
 
 const KEY: &str = "state";
@@ -33,7 +33,7 @@ pub enum Error {
 #[derive(Clone, Debug, Default)]
 pub struct StoredState {
     /// The state; empty when it was lost or never existed.
-    pub state: State,
+    pub state: ManifestState,
     object: Option<ConfigMap>,
 }
 

@@ -1,5 +1,5 @@
-//! Objects whose controllers do nothing on purpose: a person has suspended them. Where the manifest does that, it is what
-//! the rollout wants, and nobody has to wait; where somebody else does, the rollout has not arrived. Pure.
+//! Objects that a person has suspended, so that their controllers do nothing. If the manifest suspends one, the rollout
+//! doesn't wait for it to be ready. If somebody else does, the change has not taken effect. No I/O.
 
 use serde_json::Value;
 
@@ -21,7 +21,7 @@ const SWITCHES: [&str; 8] = [
     "/metadata/annotations/strimzi.io~1pause-reconciliation",
 ];
 
-/// True if an object, or its manifest, keeps its controller from working on it. An annotation may have no value.
+/// True if an object, or its manifest, keeps its controller from working on it. An empty annotation counts too.
 pub(super) fn is_suspended(object: &Value) -> bool {
     SWITCHES.iter().filter_map(|path| object.pointer(path)).any(|switch| match switch {
         Value::Bool(is_on) => *is_on,

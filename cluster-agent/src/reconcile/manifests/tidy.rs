@@ -1,4 +1,4 @@
-//! Manifests that `kubectl apply` takes and server-side apply doesn't, or not as they are meant. Pure.
+//! Manifests that `kubectl apply` takes and server-side apply doesn't, or not as they are meant. No I/O.
 
 use serde_json::{Map, Value};
 

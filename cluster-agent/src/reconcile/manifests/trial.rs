@@ -1,5 +1,5 @@
 //! Dry runs that tell what objects would become if they were applied: the API server tries it, and changes nothing.
-//! Client required.
+//! Does I/O.
 
 use std::collections::BTreeMap;
 
@@ -299,13 +299,13 @@ fn is_about_missing(look: &Look<'_>, error: &cluster::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crds::{Intent, Outcome};
+    use crds::{Intent, ReportOutcome};
 
     use super::super::fixtures::as_read;
     use super::*;
     use crate::assignment::fixtures::answered;
 
-    fn of(intent: Intent, on_drift: OnDrift, outcome: Outcome) -> Assignment {
+    fn of(intent: Intent, on_drift: OnDrift, outcome: ReportOutcome) -> Assignment {
         let mut spec = as_read(&[]).spec;
         (spec.intent, spec.on_drift) = (intent, on_drift);
         Assignment::of(&answered(&spec, outcome, None))
@@ -314,16 +314,16 @@ mod tests {
     #[test]
     fn semantics_17_what_the_api_server_would_say_keeps_nothing_from_going_back() {
         let needed = |intent, on_drift| {
-            let assignment = of(intent, on_drift, Outcome::Progressing);
+            let assignment = of(intent, on_drift, ReportOutcome::Progressing);
             are_needed(&assignment, intent == Intent::Return)
         };
         assert!(needed(Intent::Observe, OnDrift::Repair) && needed(Intent::Apply, OnDrift::Repair));
         assert!(!needed(Intent::Return, OnDrift::Repair));
         // Who has changed what is asked for.
         assert!(needed(Intent::Return, OnDrift::Report));
-        let apply = of(Intent::Apply, OnDrift::Repair, Outcome::Progressing);
+        let apply = of(Intent::Apply, OnDrift::Repair, ReportOutcome::Progressing);
         assert!(!are_needed(&apply, true), "it goes back by itself");
-        let mut from = of(Intent::Return, OnDrift::Repair, Outcome::Progressing);
+        let mut from = of(Intent::Return, OnDrift::Repair, ReportOutcome::Progressing);
         from.spec.expected_hash = Some("seen".to_owned());
         assert!(are_needed(&from, true), "what is there is compared with what the hub saw");
     }
@@ -350,11 +350,11 @@ mod tests {
 
     #[test]
     fn semantics_22_for_an_answer_that_stands_nothing_is_tried() {
-        for outcome in [Outcome::PreviousChanged, Outcome::Contended] {
+        for outcome in [ReportOutcome::PreviousChanged, ReportOutcome::Contended] {
             assert!(!are_needed(&of(Intent::Apply, OnDrift::Repair, outcome), false), "{outcome:?}");
             assert!(!are_needed(&of(Intent::Return, OnDrift::Report, outcome), true), "{outcome:?}");
         }
-        let mut next = of(Intent::Apply, OnDrift::Repair, Outcome::PreviousChanged);
+        let mut next = of(Intent::Apply, OnDrift::Repair, ReportOutcome::PreviousChanged);
         next.spec.fence.generation += 1;
         assert!(are_needed(&next, false), "under another fence it doesn't stand");
     }

@@ -1,5 +1,5 @@
 //! Lists that have a key twice. Kubernetes takes some of these, but server-side apply refuses them: what means the same
-//! with each key once is written so, and of the rest people are told. Pure.
+//! with each key once is written so, and of the rest people are told. No I/O.
 
 use serde_json::{Map, Value, json};
 

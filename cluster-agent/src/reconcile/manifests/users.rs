@@ -1,5 +1,5 @@
 //! Pods, and what makes pods, that still name an object which is not wanted any more: without it they could not start
-//! again. Client required.
+//! again. Does I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

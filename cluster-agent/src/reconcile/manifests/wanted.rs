@@ -1,4 +1,4 @@
-//! The state that the objects of a rollout are to have: from the assignment, and from what the agent has kept. Pure.
+//! The state that the objects of a rollout are to have: from the assignment, and from what the agent has kept. No I/O.
 
 use crds::{Intent, Manifest, ObjectRef, ROLLOUT_LABEL, short_sha256};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use super::super::ladder::{NOWHERE, going};
 use super::fields::FieldSet;
 use super::objects;
 use super::scale::ReplicasPath;
-use super::state::{Entry, Snapshot, State, uid};
+use super::state::{Entry, ManifestState, Snapshot, uid};
 use super::{parts, tidy, twice};
 use crate::assignment::Assignment;
 
@@ -125,7 +125,7 @@ pub fn hash(value: &Value) -> String {
 }
 
 /// The state that the objects are to have by now; else, for people, the reason why nobody can say.
-pub fn wanted(assignment: &Assignment, state: &State, place: &str) -> Result<WantedObjects, String> {
+pub fn wanted(assignment: &Assignment, state: &ManifestState, place: &str) -> Result<WantedObjects, String> {
     let spec = &assignment.spec;
     if going(assignment) != Intent::Return {
         let manifests = spec.manifests.as_ref();
@@ -159,13 +159,13 @@ pub fn wanted(assignment: &Assignment, state: &State, place: &str) -> Result<Wan
 /// True if nothing can have been applied since the state of this name was there. Who was asked to observe it has
 /// answered: an assignment without any answer follows one that was withdrawn or deleted, and what that has done nobody
 /// knows, nor later.
-fn is_untouched(assignment: &Assignment, state: &State, name: &str) -> bool {
+fn is_untouched(assignment: &Assignment, state: &ManifestState, name: &str) -> bool {
     let is_applied = assignment.applied_hash().is_some_and(|applied| applied != name);
     let is_known = assignment.status.as_ref().is_some_and(|said| !said.message.starts_with(LOST));
     is_known && !is_applied && !state.is_without_record()
 }
 
-fn with(hash: String, objects: Vec<WantedObject>, state: &State, is_return: bool) -> WantedObjects {
+fn with(hash: String, objects: Vec<WantedObject>, state: &ManifestState, is_return: bool) -> WantedObjects {
     let is_unwanted = |object: &&ObjectRef| !objects.iter().any(|target| target.object.is_same(object));
     // On the way back only what is known to have been missing: the change may not have come to the others.
     let is_new = |object: &&ObjectRef| !is_return || state.has_kept(object);

@@ -1,6 +1,6 @@
 //! Tests of what objects are to be, in tables.
 
-use crds::{Intent, Outcome, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus};
 use serde_json::json;
 
 use super::super::fixtures::{OURS, as_read, config, config_ref, live, made, managed, ours};
@@ -9,11 +9,11 @@ use super::*;
 use crate::assignment::fixtures::{accepted, answered};
 
 fn of(assignment: &RolloutAssignment, applied: Option<&str>) -> Assignment {
-    Assignment::of(&answered(&assignment.spec, Outcome::Healthy, applied))
+    Assignment::of(&answered(&assignment.spec, ReportOutcome::Healthy, applied))
 }
 
 /// A test's record: "a" was there and not ready, "b" was not; the rollout has fields of both, and of "c".
-fn state() -> State {
+fn state() -> ManifestState {
     let a = ours("a", "u1", json!({"x": "old"}));
     let set = FieldSet::of(OURS, &a).unwrap();
     let objects = vec![
@@ -21,7 +21,7 @@ fn state() -> State {
         SavedObject::of(&config_ref("b"), None, FieldSet::default(), false),
     ];
     let snapshot = Some(Snapshot { id: "before".to_owned(), objects });
-    State { snapshot, inventory: ["a", "b", "c"].map(made).into(), ..State::default() }
+    ManifestState { snapshot, inventory: ["a", "b", "c"].map(made).into(), ..ManifestState::default() }
 }
 
 #[test]
@@ -61,25 +61,26 @@ fn semantics_13_a_return_wants_what_was_there_before() {
 fn semantics_13_without_its_record_nothing_is_brought_back_unless_there_is_nothing_to_bring_back() {
     let mut back = as_read(&[]);
     back.spec.intent = Intent::Return;
-    let lost = wanted(&of(&back, Some("wanted")), &State::default(), "ConfigMap x/y").unwrap_err();
+    let lost = wanted(&of(&back, Some("wanted")), &ManifestState::default(), "ConfigMap x/y").unwrap_err();
     assert!(
         lost.starts_with("there is no record of what was there before") && lost.contains("ConfigMap x/y"),
         "{lost}"
     );
     for applied in [None, Some("before")] {
-        let wanted = wanted(&of(&back, applied), &State::default(), "").unwrap();
+        let wanted = wanted(&of(&back, applied), &ManifestState::default(), "").unwrap();
         assert!(wanted.objects.is_empty() && wanted.gone.is_empty() && wanted.hash == "before", "{applied:?}");
     }
     // Its assignment is new: what an earlier one did, whose record went with it, nobody knows.
     let new = Assignment::of(&accepted(&back.spec, None));
-    assert_eq!(wanted(&new, &State::default(), "ConfigMap x/y").unwrap_err(), lost);
+    assert_eq!(wanted(&new, &ManifestState::default(), "ConfigMap x/y").unwrap_err(), lost);
     assert!(wanted(&new, &state(), "").is_ok(), "the record is there");
     // Having said so makes it no better, also when it is tried again.
     let mut again = accepted(&back.spec, None);
     again.spec.fence.generation += 1;
-    let status = RolloutAssignmentStatus { outcome: Outcome::Refused, message: lost.clone(), ..Default::default() };
+    let status =
+        RolloutAssignmentStatus { outcome: ReportOutcome::Refused, message: lost.clone(), ..Default::default() };
     again.status = Some(status);
-    assert_eq!(wanted(&Assignment::of(&again), &State::default(), "ConfigMap x/y").unwrap_err(), lost);
+    assert_eq!(wanted(&Assignment::of(&again), &ManifestState::default(), "ConfigMap x/y").unwrap_err(), lost);
     // Something was applied since the record was lost.
     let mut since = state();
     since.snapshot = None;
@@ -131,7 +132,7 @@ fn the_number_of_a_custom_resource_stays_under_the_name_that_its_definition_give
 fn what_is_the_agents_own_or_there_twice_is_not_for_rollouts() {
     let grounds = Grounds { own: "rollout-system".to_owned(), ..Grounds::default() };
     let said = |objects: &[Value]| {
-        let wanted = wanted(&of(&as_read(objects), None), &State::default(), "").unwrap();
+        let wanted = wanted(&of(&as_read(objects), None), &ManifestState::default(), "").unwrap();
         unfit(&wanted, "checkout", &grounds).unwrap_or_default()
     };
     let labelled = |value: &str| {

@@ -1,5 +1,5 @@
 //! Trying the way back right after a change, by a dry run: a change that can't be taken back is known before the next
-//! member gets it. Client required.
+//! member gets it. Does I/O.
 
 use super::super::{Error, Reconciler};
 use super::objects;

@@ -28,6 +28,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 
+{{- /* An upgrade with --reuse-values lacks values that are newer than the installed chart. */ -}}
+{{- define "hub.exposedPort" -}}
+{{- $port := int (.Values.people.exposedPort | default 8082) -}}
+{{- if has $port (list (int .Values.agents.port) (int .Values.operations.port) (int .Values.people.port)) -}}
+{{- fail (printf "people.exposedPort is %d, as another port of the pod: choose a free one" $port) -}}
+{{- end -}}
+{{- $port -}}
+{{- end }}
+
 {{- /* The checksum of the configuration without what a controller takes up while it runs: any other change replaces the pods. */ -}}
 {{- define "hub.configChecksum" -}}
 {{- $map := include (print .Template.BasePath "/configmap.yaml") . | fromYaml -}}

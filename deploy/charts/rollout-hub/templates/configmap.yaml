@@ -17,7 +17,7 @@ data:
       agents: "0.0.0.0:{{ .Values.agents.port }}"
       people: "127.0.0.1:{{ .Values.people.port }}"
       {{- if .Values.people.exposed }}
-      exposed: "0.0.0.0:{{ .Values.people.exposedPort }}"
+      exposed: "0.0.0.0:{{ include "hub.exposedPort" . }}"
       {{- end }}
       operations: "0.0.0.0:{{ .Values.operations.port }}"
     {{- if .Values.tls.secretSuffix }}

@@ -117,7 +117,7 @@ spec:
           containerPort: {{ .Values.agents.port }}
         {{- if .Values.people.exposed }}
         - name: people
-          containerPort: {{ .Values.people.exposedPort }}
+          containerPort: {{ include "hub.exposedPort" . }}
         {{- end }}
         - name: operations
           containerPort: {{ .Values.operations.port }}

@@ -30,7 +30,7 @@ pub(super) async fn what_others_have_set_beside_it_keeps_no_field_from_being_set
     assert_eq!(containers, ["app"; 2]);
 }
 
-/// It can't be known before the rest is there.
+/// The refusal can't be known before the rest is there.
 pub(super) async fn what_is_refused_after_others_were_made_takes_them_back(playground: &Playground) {
     let rollout = revisions_in(include_str!("contested.yaml"))[1];
     apply(playground, rollout).await;

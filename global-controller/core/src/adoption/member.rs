@@ -1,7 +1,7 @@
 //! Reading of a member's own assignment, which tells the member's record and the assignment to write for it.
 
 use crds::{
-    DeadlineState, Intent, OnDeadline, OnDrift, Outcome, RolloutAssignment, RolloutAssignmentSpec,
+    DeadlineState, Intent, OnDeadline, OnDrift, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
     RolloutAssignmentStatus,
 };
 
@@ -129,7 +129,7 @@ fn is_foreign(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
 fn gives_back(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
     let report = answer(assignment);
     let passed = |report: &RolloutAssignmentStatus| {
-        report.outcome == Outcome::Reverted
+        report.outcome == ReportOutcome::Reverted
             || report.deadline.as_ref().is_some_and(|deadline| deadline.state == DeadlineState::Passed)
     };
     let refused = state.header.quarantine.contains(&assignment.spec.revision) && !keeps(assignment, state);

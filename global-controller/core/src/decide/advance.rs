@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use crds::GateMode;
 
-use super::{actions, draft::Draft};
+use super::{actions, clock, draft::Draft};
 use crate::campaign::Which;
 use crate::decision::EventKind;
 use crate::gates::{Judgement, missing_source};
 use crate::plan::Order;
 use crate::tally::{Place, Tally};
 use crate::waves::{current_weight, flux_limit, raise_limits, wave_end};
-use crate::{Clock, Millis, Rollout, Run, Stage, words};
+use crate::{Clock, Rollout, Run, Stage, words};
 
 /// Takes steps as far as the evidence carries: each turn ends a stage, so the turns are bounded by the steps.
 pub(super) fn take_steps(draft: &mut Draft<'_>, rollout: &Rollout, order: &Order) {
@@ -57,9 +57,9 @@ fn turn(draft: &mut Draft<'_>) -> bool {
         return false;
     }
     match stage {
-        Stage::Updating if pause_seconds > 0 => start_clock(draft, last, pause_seconds, healthy),
+        Stage::Updating if pause_seconds > 0 => clock::start(draft, last, pause_seconds, healthy),
         Stage::Updating => end_pause(draft, last, healthy),
-        Stage::Pausing(clock) | Stage::Soaking(clock) if is_over(clock, draft.inputs.now) => match gate {
+        Stage::Pausing(clock) | Stage::Soaking(clock) if clock::is_over(clock, draft.inputs.now) => match gate {
             Some(gate) if gate.passes() => {
                 draft.announce(EventKind::Normal, "GatePassed", &gate.text);
                 if let Some(run) = draft.active_run_mut() {
@@ -95,28 +95,6 @@ fn end_pause(draft: &mut Draft<'_>, last: bool, healthy: usize) {
 fn is_approved(draft: &mut Draft<'_>) -> bool {
     let needed = draft.active_run().is_some_and(Run::needs_approval);
     !needed || actions::approve_step(draft)
-}
-
-fn is_over(clock: Clock, now: Millis) -> bool {
-    matches!(clock, Clock::Running { ends_at } if ends_at <= now)
-}
-
-pub(super) fn start_clock(draft: &mut Draft<'_>, last: bool, pause_seconds: u32, healthy: usize) {
-    let now = draft.inputs.now;
-    let ends_at = now + i64::from(pause_seconds) * 1000;
-    let clock = Clock::Running { ends_at };
-    if let Some(run) = draft.active_run_mut() {
-        run.stage = if last { Stage::Soaking(clock) } else { Stage::Pausing(clock) };
-        run.gating.began_at = now;
-    }
-    let (reason, word) = if last { ("SoakStarted", "soak") } else { ("PauseStarted", "pause") };
-    let message = format!(
-        "{} healthy: {word} of {} until {}",
-        words::members(healthy),
-        words::seconds(i64::from(pause_seconds)),
-        words::time(ends_at)
-    );
-    draft.announce(EventKind::Normal, reason, &message);
 }
 
 fn finish_step(draft: &mut Draft<'_>, last: bool, healthy: usize) {

@@ -10,7 +10,7 @@ use crate::adoption::is_of;
 use crate::campaign::Which;
 use crate::decision::MAX_MEMBERS_PER_DECISION;
 use crate::run::Trial;
-use crate::tally::{Place, current_answer, return_comes_first};
+use crate::tally::{Place, current_report, return_comes_first};
 use crate::{MemberRecord, MemberStage, Rollout, Run, Stage, Standing, TouchState};
 
 /// Tells members of the waves begun what to do.
@@ -90,7 +90,7 @@ fn begin_member(draft: &mut Draft<'_>, which: Which, run: &Run, name: &str) {
         };
         assignment::give_back(draft, which, run, name, stage);
     } else if is_asked(draft, run, name) {
-        // One that was left out as it lacked the workload, and has it by now: its answer is there.
+        // One that was left out as it lacked the workload, and has it by now: its report is there.
         draft.change_record(which, name, |record| record.stage = MemberStage::Observing);
         draft.more = true;
     } else {
@@ -113,8 +113,8 @@ fn apply(draft: &mut Draft<'_>, which: Which, rollout: &Rollout, run: &Run, (rea
         if domains.as_ref().is_some_and(|domains| !domains.have_room(draft, name)) {
             continue;
         }
-        let answer = current_answer(run, name, MemberStage::Observing, draft.inputs);
-        let Some(observed) = answer.and_then(|(_, report)| report.workload.as_ref()) else { continue };
+        let reported = current_report(run, name, MemberStage::Observing, draft.inputs);
+        let Some(observed) = reported.and_then(|(_, report)| report.workload.as_ref()) else { continue };
         if !draft.may_change(name) {
             return;
         }

@@ -11,7 +11,7 @@ use crate::decision::Command;
 use crate::returns::turn_back;
 use crate::{MemberStage, Reachability, Run, Silence, Standing, TouchState};
 
-/// Tells a member to report what it runs. The answer becomes its previous state, unless something was applied before.
+/// Tells a member to report what it runs. The report becomes its previous state, unless something was applied before.
 pub(super) fn observe(draft: &mut Draft<'_>, which: Which, run: &Run, name: &str) {
     let standing = Standing::to_observe(run);
     draft.change_record(which, name, |record| {

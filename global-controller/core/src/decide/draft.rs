@@ -38,7 +38,7 @@ pub(super) struct Draft<'a> {
     pub news: Option<BTreeSet<String>>,
     /// Members whose news this decision had no room for.
     pub left: BTreeSet<String>,
-    /// Places in the latest plan of members whose answers are to be settled yet, where only some have news.
+    /// Places in the latest plan of members whose reports are to be settled yet, where only some have news.
     pub unsettled: BTreeSet<usize>,
     /// Members of the latest run whose assignments are to be written anew yet, with another standing.
     pub outdated: BTreeSet<String>,
@@ -53,7 +53,7 @@ pub(super) struct Leftover {
     pub findings: Findings,
     /// Members whose news the decision had no room for.
     pub news: BTreeSet<String>,
-    /// Places in the latest plan of members whose answers are to be settled yet.
+    /// Places in the latest plan of members whose reports are to be settled yet.
     pub unsettled: BTreeSet<usize>,
     /// Members of the latest run whose assignments are to be written anew yet, with another standing.
     pub outdated: BTreeSet<String>,

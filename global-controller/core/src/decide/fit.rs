@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use crds::{OnDrift, Outcome, Previous};
+use crds::{OnDrift, Previous, ReportOutcome};
 
 use super::{
     advance::{begin_step, begin_step_with},
     claims::{self, Holdings},
+    clock,
     draft::Draft,
     gate, missing,
 };
@@ -52,7 +53,7 @@ pub(super) fn follow_specification(draft: &mut Draft<'_>, rollout: &Rollout) {
     follow_limits(draft, Which::Latest, rollout);
     gate::follow(draft, rollout);
     follow_pause(draft, rollout.paused);
-    hold_clock(draft, rollout.paused);
+    clock::hold(draft, rollout.paused);
     follow_steps(draft, rollout);
 }
 
@@ -170,20 +171,6 @@ fn follow_pause(draft: &mut Draft<'_>, paused: bool) {
     let (reason, message) =
         if paused { ("Paused", "paused: no further member is touched") } else { ("Resumed", "resumed") };
     draft.announce(EventKind::Normal, reason, message);
-}
-
-/// Stops the clock while the rollout is paused, or its object is invalid, and keeps what is left of it; else lets it
-/// run on.
-pub(super) fn hold_clock(draft: &mut Draft<'_>, hold: bool) {
-    let now = draft.inputs.now;
-    let Some(run) = draft.active_run_mut() else { return };
-    if let Stage::Pausing(clock) | Stage::Soaking(clock) = &mut run.stage {
-        *clock = match *clock {
-            Clock::Running { ends_at } if hold => Clock::Stopped { remaining_millis: (ends_at - now).max(0) },
-            Clock::Stopped { remaining_millis } if !hold => Clock::Running { ends_at: now + remaining_millis },
-            unchanged => unchanged,
-        };
-    }
 }
 
 /// Takes over limits, what counts as failure, and what is done about it or about drift. A change applies at once, also
@@ -319,8 +306,8 @@ fn lacks(draft: &Draft<'_>, accepted: &Run, name: &str) -> bool {
         // It was let go, and is meant again.
         MemberStage::Withdrawing => true,
         MemberStage::Skipped => {
-            let answer = draft.inputs.answer(name);
-            answer.is_some_and(|(_, report)| report.outcome == Outcome::Observed)
+            let reported = draft.inputs.report(name);
+            reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Observed)
         }
         MemberStage::Applying { .. } => record.run < latest.number,
         _ if had_it => false,

@@ -2,12 +2,12 @@
 
 use crds::Verdict;
 
-use super::{advance, draft::Draft};
+use super::{clock, draft::Draft};
 use crate::campaign::Which;
 use crate::decision::EventKind;
 use crate::gates::{Judgement, OpenTrial};
 use crate::run::Trial;
-use crate::tally::{Place, current_answer};
+use crate::tally::{Place, current_report};
 use crate::{Gate, MemberStage, Rollout, Run, Stage};
 
 /// Tells if the run's gate needs no trial, or no longer, before one of the members that are ready is changed. It is tried
@@ -20,8 +20,8 @@ pub(super) fn is_tried(draft: &mut Draft<'_>, rollout: &Rollout, run: &Run, read
     let touched = || draft.state.members.values().any(|record| draft.state.is_touched(record));
     let tries = rollout.analysis.is_none() && run.can_try_gate() && !touched();
     let is_well = |name: &&String| {
-        let answer = current_answer(run, name, MemberStage::Observing, draft.inputs);
-        let observed = answer.and_then(|(_, report)| report.workload.as_ref());
+        let reported = current_report(run, name, MemberStage::Observing, draft.inputs);
+        let observed = reported.and_then(|(_, report)| report.workload.as_ref());
         observed.is_some_and(|observed| observed.serves(&run.payload))
     };
     let well: Vec<&String> = ready.iter().filter(is_well).collect();
@@ -81,7 +81,7 @@ pub(super) fn restart(draft: &mut Draft<'_>, reason: &'static str, message: &str
     let waits = matches!(run.stage, Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_));
     if waits && pause_seconds > 0 {
         draft.announce(EventKind::Normal, reason, message);
-        advance::start_clock(draft, last, pause_seconds, healthy);
+        clock::start(draft, last, pause_seconds, healthy);
     }
 }
 

@@ -1,12 +1,12 @@
 //! Third step: members that fail, each on its own; and the budget and the gate, beyond which all go back.
 
-use crds::{Outcome, RollbackMode, RollbackScope};
+use crds::{ReportOutcome, RollbackMode, RollbackScope};
 
 use super::{assignment, draft::Draft};
 use crate::campaign::Which;
 use crate::decision::EventKind;
 use crate::gates::Judgement;
-use crate::tally::{Place, current_answer, trouble};
+use crate::tally::{Place, current_report, trouble};
 use crate::{MemberStage, MemberTrouble, RefusedBy, Run, Stage, state, words};
 
 /// Characters that are kept of the first member's cause of failure.
@@ -32,8 +32,8 @@ fn judge_members(draft: &mut Draft<'_>, which: Which) {
         let member = said(draft, &run, &name);
         let late = format!("not healthy within {deadline}");
         let how = match member.outcome {
-            Some(Outcome::Contended) => "contended before it was healthy".to_owned(),
-            Some(Outcome::Reverted) => format!("{late}, and has returned by itself"),
+            Some(ReportOutcome::Contended) => "contended before it was healthy".to_owned(),
+            Some(ReportOutcome::Reverted) => format!("{late}, and has returned by itself"),
             _ => late,
         };
         fail(draft, which, &run, &member, &how);
@@ -52,7 +52,7 @@ fn judge_members(draft: &mut Draft<'_>, which: Which) {
 /// A member with what its agent says to its assignment in the run.
 fn said(draft: &Draft<'_>, run: &Run, name: &str) -> MemberTrouble {
     let stage = draft.state.members.get(name).map_or(MemberStage::Planned, |record| run.stage_of(record));
-    trouble(name, current_answer(run, name, stage, draft.inputs).map(|(_, report)| report))
+    trouble(name, current_report(run, name, stage, draft.inputs).map(|(_, report)| report))
 }
 
 fn fail(draft: &mut Draft<'_>, which: Which, run: &Run, member: &MemberTrouble, how: &str) {
@@ -109,7 +109,7 @@ fn judge_gate(draft: &mut Draft<'_>) {
     let Some((judged, cause)) = judged.as_ref().and_then(|judged| Some((judged, judged.failure()?))) else { return };
     if run.strategy.failure_rules.scope == RollbackScope::Member {
         for name in &judged.failed_members {
-            let member = trouble(name, draft.inputs.answer(name).map(|(_, report)| report));
+            let member = trouble(name, draft.inputs.report(name).map(|(_, report)| report));
             fail(draft, Which::Latest, &run, &member, "refused by its metric gate");
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Intent, Outcome};
+use crds::{Intent, ReportOutcome};
 
 use super::{assignment, draft::Draft};
 use crate::MemberStage;
@@ -61,8 +61,8 @@ pub(super) fn withdraw(draft: &mut Draft<'_>, name: &str) {
     let there = draft.inputs.is_there(name);
     match draft.inputs.assignments.get(name).filter(|_| there) {
         Some(assignment) if assignment.spec.intent == Intent::Withdraw => {
-            let answer = draft.inputs.answer(name);
-            if answer.is_some_and(|(_, report)| report.outcome == Outcome::Withdrawn) {
+            let reported = draft.inputs.report(name);
+            if reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Withdrawn) {
                 forget(draft, name);
             }
         }

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use crds::{IfMissing, Outcome};
+use crds::{IfMissing, ReportOutcome};
 
 use super::draft::Draft;
 use crate::campaign::Which;
 use crate::decision::EventKind;
 use crate::plan::Joiners;
-use crate::tally::{current_answer, trouble};
+use crate::tally::{current_report, trouble};
 use crate::waves::{current_weight, wave_end};
 use crate::{MemberStage, MemberTrouble, Rollout, Run, Stage, TouchState, words};
 
@@ -74,17 +74,17 @@ fn skip(draft: &mut Draft<'_>, run: &Run) -> Vec<MemberTrouble> {
     let observed = |name: &&String| draft.state.stage_of(name) == MemberStage::Observing;
     for name in draft.state.begun().iter().filter(observed).cloned().collect::<Vec<_>>() {
         let untouched = draft.state.members.get(&name).is_some_and(|record| record.touched == TouchState::No);
-        let answer = current_answer(run, &name, MemberStage::Observing, draft.inputs).map(|(_, report)| report);
-        let missing = answer.is_some_and(|report| report.outcome == Outcome::WorkloadMissing);
+        let reported = current_report(run, &name, MemberStage::Observing, draft.inputs).map(|(_, report)| report);
+        let missing = reported.is_some_and(|report| report.outcome == ReportOutcome::WorkloadMissing);
         if missing && untouched && draft.may_change(&name) {
             draft.change_record(Which::Latest, &name, |record| record.stage = MemberStage::Skipped);
-            skipped.push(trouble(&name, answer));
+            skipped.push(trouble(&name, reported));
         }
     }
     skipped
 }
 
 fn has_it(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
-    let answer = current_answer(run, name, MemberStage::Skipped, draft.inputs);
-    answer.is_some_and(|(_, report)| report.outcome == Outcome::Observed)
+    let reported = current_report(run, name, MemberStage::Skipped, draft.inputs);
+    reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Observed)
 }

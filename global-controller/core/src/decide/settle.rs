@@ -1,15 +1,15 @@
 //! Second step: each member's record is settled by what its agent says, and by its silence.
 
-use crds::{Intent, Outcome, Previous, Revision, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Intent, Previous, ReportOutcome, Revision, RolloutAssignment, RolloutAssignmentStatus};
 
 use super::draft::Draft;
 use crate::campaign::Which;
 use crate::decision::{EventKind, MAX_MEMBERS_PER_DECISION};
 use crate::returns::{proves_return, return_answer};
-use crate::tally::{current_answer, proves_health};
+use crate::tally::{current_report, proves_health};
 use crate::{MemberRecord, MemberStage, Millis, Reachability, Run, Silence, Stage, TouchState, WayBack, words};
 
-/// Takes up the answers of the members of a campaign whose waves have begun, and of all that are on their way back,
+/// Takes up the reports of the members of a campaign whose waves have begun, and of all that are on their way back,
 /// then notes who is silent.
 pub(super) fn settle(draft: &mut Draft<'_>, which: Which) {
     if draft.run(which).is_none() {
@@ -55,12 +55,12 @@ fn settle_answers(draft: &mut Draft<'_>, which: Which) {
     draft.unsettled = left;
 }
 
-/// The record of a member after the answer that its agent gives to its assignment in the run; none when that changes
+/// The record of a member after the report of its agent about its assignment in the run; none when that changes
 /// nothing.
 fn settled_record<'a>(draft: &Draft<'a>, run: &Run, name: &str) -> Option<(MemberRecord, &'a RolloutAssignmentStatus)> {
     // One that catches up with what was accepted before has another assignment by now, or gets one with this decision.
     let record = draft.state.members.get(name).filter(|record| record.run == run.number)?;
-    let (assignment, report) = current_answer(run, name, record.stage, draft.inputs)?;
+    let (assignment, report) = current_report(run, name, record.stage, draft.inputs)?;
     let min_ready_millis = run.strategy.failure_rules.min_ready_millis();
     // In a rollback nothing comes of it any more, so nobody is woken for it either.
     let counts = (draft.inputs.is_heard(name) && run.judges()) || min_ready_millis == 0;
@@ -76,7 +76,7 @@ fn settle_way_back(draft: &mut Draft<'_>) {
     }
     let mut found = run.way_back.clone();
     for (name, record) in draft.concerned().filter(|(_, record)| record.run == run.number) {
-        let Some((assignment, report)) = current_answer(run, name, record.stage, draft.inputs) else { continue };
+        let Some((assignment, report)) = current_report(run, name, record.stage, draft.inputs) else { continue };
         if assignment.spec.intent != Intent::Apply || report.applied_hash.is_none() {
             continue;
         }
@@ -111,7 +111,7 @@ pub(super) fn settle_returns(draft: &mut Draft<'_>) {
     }
 }
 
-/// The record of a member after its agent's answer. `ready_millis` is how long it must be healthy before that counts;
+/// The record of a member after its agent's report. `ready_millis` is how long it must be healthy before that counts;
 /// none when it can't come to count: it is not heard, so that nobody knows how long it was, or the run goes back.
 fn next_record(
     record: &MemberRecord,
@@ -126,23 +126,23 @@ fn next_record(
         next.idle = healthy && workload.desired == 0;
         next.partial = healthy && workload.partial;
     }
-    let awaits_owner = matches!(report.outcome, Outcome::PodDeletionByOwner | Outcome::OwnedByGit);
+    let awaits_owner = matches!(report.outcome, ReportOutcome::PodDeletionByOwner | ReportOutcome::OwnedByGit);
     next.awaits_owner = awaits_owner && record.stage.is_assigned();
     if record.awaits_owner && !next.awaits_owner {
         next.stage = record.stage.counted_from(now);
     }
     // `Accepted` says only that an agent has started; it is no news about health.
-    if record.ready_since.is_some() && !healthy && report.outcome != Outcome::Accepted {
+    if record.ready_since.is_some() && !healthy && report.outcome != ReportOutcome::Accepted {
         next.ready_since = None;
         if let MemberStage::Unhealthy { since } = &mut next.stage {
             *since = now;
         }
     }
     match (record.stage, report.outcome) {
-        (MemberStage::Observing, Outcome::Observed) if record.touched == TouchState::No => {
+        (MemberStage::Observing, ReportOutcome::Observed) if record.touched == TouchState::No => {
             next.previous = report.workload.as_ref().map(Previous::of);
         }
-        (MemberStage::Applying { .. }, Outcome::PreviousChanged) => {
+        (MemberStage::Applying { .. }, ReportOutcome::PreviousChanged) => {
             // Nothing was applied: what is there now is observed afresh.
             next.stage = MemberStage::Planned;
             if record.touched == TouchState::Perhaps && report.applied_hash.is_none() {
@@ -157,10 +157,13 @@ fn next_record(
         }
         (
             MemberStage::Applying { .. },
-            Outcome::Progressing | Outcome::PodDeletionByOwner | Outcome::Healthy | Outcome::Reverted,
+            ReportOutcome::Progressing
+            | ReportOutcome::PodDeletionByOwner
+            | ReportOutcome::Healthy
+            | ReportOutcome::Reverted,
         ) => next.touched = TouchState::Yes,
         (MemberStage::Applying { .. }, _) if report.is_drift() => next.touched = TouchState::Yes,
-        (MemberStage::Healthy { .. }, outcome) if !healthy && outcome != Outcome::Accepted => {
+        (MemberStage::Healthy { .. }, outcome) if !healthy && outcome != ReportOutcome::Accepted => {
             next.stage = MemberStage::Unhealthy { since: now };
             next.silence = Silence::None;
         }
@@ -203,9 +206,9 @@ fn announce(draft: &mut Draft<'_>, name: &str, stages: (MemberStage, MemberStage
 fn settle_drift(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let news = draft.concerned().filter_map(|(name, record)| {
-        let (_, report) = inputs.answer(name)?;
+        let (_, report) = inputs.report(name)?;
         // `Accepted` says only that an agent has started.
-        let is_news = report.outcome != Outcome::Accepted && report.is_drift() != record.drifted;
+        let is_news = report.outcome != ReportOutcome::Accepted && report.is_drift() != record.drifted;
         is_news.then(|| (name.clone(), report))
     });
     for (name, report) in news.collect::<Vec<_>>() {
@@ -222,15 +225,15 @@ fn settle_drift(draft: &mut Draft<'_>) {
 fn announce_drift(draft: &mut Draft<'_>, name: &str, report: &RolloutAssignmentStatus) {
     let said = words::bounded(&report.message, words::MAX_MESSAGE_CHARS / 2);
     match report.outcome {
-        Outcome::Drifted => {
+        ReportOutcome::Drifted => {
             let message = format!("{name} no longer runs what it was told to, which is not repaired: {said}");
             draft.announce(EventKind::Warning, "MemberDrifted", &message);
         }
-        Outcome::Contended => {
+        ReportOutcome::Contended => {
             let message = format!("{name} is contended, and not repaired any more: {said}");
             draft.announce(EventKind::Warning, "MemberContended", &message);
         }
-        Outcome::OwnedByGit => {
+        ReportOutcome::OwnedByGit => {
             let message = format!("{name} was set back, and not repaired: {said}");
             draft.announce(EventKind::Warning, "MemberOwnedByGit", &message);
         }
@@ -253,7 +256,7 @@ pub(super) fn settle_silence(draft: &mut Draft<'_>, which: Which) {
         if !in_flux && !record.stage.owes_return() {
             return None;
         }
-        let answered = inputs.answer(name).is_some();
+        let answered = inputs.report(name).is_some();
         let next = heard_record(record, (in_flux, answered), inputs.reachability(name), inputs.now);
         (next != *record).then(|| (name.clone(), next))
     });

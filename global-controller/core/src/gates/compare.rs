@@ -10,7 +10,7 @@ use crds::{Confidence, Percentage, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::measure::{only, part_of, share};
-use super::{Answer, DropTest, Measurement, OpenGate, Requests, Rule, wilson};
+use super::{DropTest, Measurement, OpenGate, QueryAnswer, Requests, Rule, wilson};
 use crate::{Campaign, Inputs, MemberStage, Millis, RolloutState};
 
 /// Most members of a group: those next to the border between the two, in the order of the plan. More would make each
@@ -149,7 +149,7 @@ impl Comparison {
     /// Adds one more look: answers for good and total of each member. Returns what it shows, for people too.
     pub(super) fn look(
         &mut self,
-        (compared, answers): (&[GroupMember], &[Answer]),
+        (compared, answers): (&[GroupMember], &[QueryAnswer]),
         limits: Limits,
         (at, interval): (Millis, Millis),
     ) -> Measurement {
@@ -347,7 +347,7 @@ impl Requests {
 }
 
 /// The requests of a member, from the answers to good and total. A member without any series has had no requests.
-fn requests(answers: &[Answer]) -> Result<Requests, Measurement> {
+fn requests(answers: &[QueryAnswer]) -> Result<Requests, Measurement> {
     let [good, total] = answers else {
         return Err(Measurement::inconclusive("the number of answers is not that of the queries"));
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::{MetricRound, Round, Verdict};
 
-use super::{Answer, Ask, Rule, Sample, SampleKey};
+use super::{Ask, QueryAnswer, Rule, Sample, SampleKey};
 
 /// Members whose values a round keeps of a metric.
 const MAX_MEMBERS: usize = 100;
@@ -14,7 +14,7 @@ pub struct AnsweredAsk<'a> {
     /// The measurement.
     pub ask: &'a Ask,
     /// The answers to its queries; none where nothing was asked.
-    pub answers: &'a [Answer],
+    pub answers: &'a [QueryAnswer],
     /// The samples that it made.
     pub samples: &'a [(SampleKey, Sample)],
 }
@@ -76,9 +76,9 @@ fn limits(rule: &Rule) -> MetricRound {
 
 /// The value of a measurement, and that of the control group; none where there is no number.
 fn value(taken: &AnsweredAsk<'_>, sample: &Sample) -> Option<(f64, Option<f64>)> {
-    let one = |answer: &Answer| match answer {
-        Answer::Values(values) => values.first().copied(),
-        Answer::Failed(_) => None,
+    let one = |answer: &QueryAnswer| match answer {
+        QueryAnswer::Values(values) => values.first().copied(),
+        QueryAnswer::Failed(_) => None,
     };
     let (value, control) = match (&taken.ask.metric.rule, taken.answers) {
         (Rule::SuccessRate { .. }, [good, total]) => {
@@ -90,7 +90,7 @@ fn value(taken: &AnsweredAsk<'_>, sample: &Sample) -> Option<(f64, Option<f64>)>
             let (updated, control) = sample.comparison.as_ref()?.shares()?;
             (updated, Some(control))
         }
-        (Rule::Values { condition, .. }, [Answer::Values(values)]) if !values.is_empty() => {
+        (Rule::Values { condition, .. }, [QueryAnswer::Values(values)]) if !values.is_empty() => {
             (condition.value(values), None)
         }
         _ => return None,
@@ -127,7 +127,8 @@ mod tests {
     fn a_round_has_spread_limits_and_the_members_that_failed_first() {
         let rule = Rule::Values { query: Template::known("q"), condition: "value < 0.25".parse().unwrap() };
         let asks: Vec<Ask> = (0..150).map(|n| ask(Some(&format!("m{n:03}")), rule.clone())).collect();
-        let answers: Vec<[Answer; 1]> = (0..150).map(|n| [Answer::Values(vec![f64::from(n) / 500.0])]).collect();
+        let answers: Vec<[QueryAnswer; 1]> =
+            (0..150).map(|n| [QueryAnswer::Values(vec![f64::from(n) / 500.0])]).collect();
         let samples: Vec<_> = asks
             .iter()
             .zip(&answers)
@@ -151,7 +152,7 @@ mod tests {
         let rule = Rule::Values { query: Template::known("q"), condition: "value >= 1".parse().unwrap() };
         let ask = ask(None, rule);
         let samples = ask.measured(&super::super::Samples::default(), &Measurement::inconclusive("no answer"));
-        let answers = [Answer::Failed("no answer".to_owned())];
+        let answers = [QueryAnswer::Failed("no answer".to_owned())];
         let round = round_of(&[AnsweredAsk { ask: &ask, answers: &answers, samples: &samples }]).unwrap();
         let errors = &round.metrics["errors"];
         assert_eq!((errors.unknown, errors.spread, errors.at_least), (1, None, Some(1.0)));

@@ -8,7 +8,8 @@ use super::compare::{COMPARABLE, GroupMember, Limits, groups};
 use super::series::Series;
 use super::template::{Query, Values};
 use super::{
-    Answer, GateId, Measurement, Metric, OpenGate, OpenTrial, Rule, SUCCESS_RATE, Sample, SampleKey, Samples, Template,
+    GateId, Measurement, Metric, OpenGate, OpenTrial, QueryAnswer, Rule, SUCCESS_RATE, Sample, SampleKey, Samples,
+    Template,
 };
 use crate::{Inputs, Millis, RolloutState, Run};
 
@@ -59,7 +60,7 @@ pub struct Ask {
 
 impl Ask {
     /// The samples with one more measurement, from the answers to all queries.
-    pub fn answered(&self, before: &Samples, answers: &[Answer]) -> Vec<(SampleKey, Sample)> {
+    pub fn answered(&self, before: &Samples, answers: &[QueryAnswer]) -> Vec<(SampleKey, Sample)> {
         let (Some(limits), Rule::Drop { good, total, .. }) = (Limits::of(&self.metric.rule), &self.metric.rule) else {
             return self.measured(before, &self.metric.measure(answers));
         };

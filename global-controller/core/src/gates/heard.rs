@@ -1,4 +1,4 @@
-//! Alerts that an Alertmanager has told of: which fail a gate, and whether anybody would tell.
+//! Alerts that were received from an Alertmanager: which of them fail a gate, and whether alerting still works.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ const ALERTNAME: &str = "alertname";
 /// Label that names a rollout.
 const ROLLOUT: &str = "rollout";
 
-/// An alert as an Alertmanager told it last.
+/// An alert as it was last received from an Alertmanager.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeardAlert {
@@ -24,7 +24,7 @@ pub struct HeardAlert {
     /// The time until which the alert fired; none while it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Millis>,
-    /// The time at which the alert was told last.
+    /// The time at which the alert was last received.
     pub heard_at: Millis,
 }
 
@@ -50,7 +50,7 @@ pub struct AlertRule {
 pub struct WatchdogRule {
     /// The watchdog's name, as in its label `alertname`.
     pub alertname: String,
-    /// The time without being told after which the watchdog is silent, in seconds.
+    /// Seconds without a notification after which the watchdog counts as silent.
     pub silent_seconds: u32,
 }
 
@@ -74,9 +74,9 @@ impl AlertRule {
     }
 }
 
-/// The failure of a run's gate by alerts: those that fire of members since they were told to apply, or of the rollout
-/// since the run began; none if none does. What fired before is not the run's doing, and may be what it is to repair
-/// (rule 29).
+/// The failure of a run's gate by alerts; none without one. An alert about a member counts if it began after that
+/// member was told to apply, and one about the rollout if it began after the run. An older alert may be what the run is
+/// to repair (rule 29).
 pub(super) fn alarm(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Judgement> {
     let rule = run.gating.gate.as_ref().filter(|_| run.goes_forward())?.alerts.as_ref()?;
     let told: BTreeMap<&str, Millis> = state
@@ -106,8 +106,8 @@ pub(super) fn alarm(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<
 }
 
 impl OpenGate<'_> {
-    /// The reason why nobody would tell if an alert fired: for an updated member the watchdogs that name it, or where
-    /// none does those that name no member, were not told for too long.
+    /// The message about updated members whose watchdog is overdue, so that alerts about them may be missed. A member
+    /// without a watchdog of its own has the one that names no member.
     pub(super) fn silence(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
         let rule = self.gate.alerts.as_ref()?;
         let watchdog = rule.watchdog.as_ref()?;
@@ -127,11 +127,14 @@ impl OpenGate<'_> {
             .collect();
         let (name, seconds) = (&watchdog.alertname, words::seconds(watchdog.silent_seconds.into()));
         (!silent.is_empty()).then(|| {
-            format!("alert {name} was not told for {seconds}, so others may fire unheard: {}", words::list(&silent))
+            format!(
+                "alert {name} was not received for {seconds}, so other alerts may be missed: {}",
+                words::list(&silent)
+            )
         })
     }
 
-    /// The time at which the next watchdog falls silent unless it is told again.
+    /// The time at which the next watchdog falls silent unless it is received again.
     pub(crate) fn watchdog_falls_silent(&self, inputs: &Inputs) -> Option<Millis> {
         let watchdog = self.gate.alerts.as_ref()?.watchdog.as_ref()?;
         let meant = inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname && alert.fires());

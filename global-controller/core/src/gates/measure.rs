@@ -15,7 +15,7 @@ pub(super) const NO_REQUESTS_FOUND: &str = "total: no series";
 
 /// The answer of Prometheus to one query.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum QueryAnswer {
     /// Values of the series, none at all included.
     Values(Vec<f64>),
     /// No answer that can be used, and the reason, for people.
@@ -46,7 +46,7 @@ impl Measurement {
 impl Metric {
     /// The measurement that the answers to the metric's queries make: one for values, those to good and total for a
     /// success rate.
-    pub fn measure(&self, answers: &[Answer]) -> Measurement {
+    pub fn measure(&self, answers: &[QueryAnswer]) -> Measurement {
         match (&self.rule, answers) {
             (Rule::SuccessRate { minimum, min_requests, confidence, .. }, [good, total]) => {
                 success_rate(good, total, *minimum, *min_requests, *confidence)
@@ -58,8 +58,8 @@ impl Metric {
 }
 
 fn success_rate(
-    good: &Answer,
-    total: &Answer,
+    good: &QueryAnswer,
+    total: &QueryAnswer,
     minimum: Percentage,
     min_requests: u32,
     confidence: Option<Confidence>,
@@ -100,10 +100,10 @@ pub(super) fn part_of(good: f64, total: f64) -> Result<f64, Measurement> {
     Err(Measurement::inconclusive(&why))
 }
 
-fn values(answer: &Answer, condition: &Condition) -> Measurement {
+fn values(answer: &QueryAnswer, condition: &Condition) -> Measurement {
     let values = match answer {
-        Answer::Failed(why) => return Measurement::inconclusive(why),
-        Answer::Values(values) => values,
+        QueryAnswer::Failed(why) => return Measurement::inconclusive(why),
+        QueryAnswer::Values(values) => values,
     };
     if let Err(measured) = check(values, condition.wants_one_series()) {
         return measured;
@@ -117,10 +117,10 @@ fn values(answer: &Answer, condition: &Condition) -> Measurement {
 }
 
 /// The only value of an answer.
-pub(super) fn only(answer: &Answer, what: &str) -> Result<f64, Measurement> {
+pub(super) fn only(answer: &QueryAnswer, what: &str) -> Result<f64, Measurement> {
     match answer {
-        Answer::Failed(why) => Err(Measurement::inconclusive(&format!("{what}: {why}"))),
-        Answer::Values(values) => {
+        QueryAnswer::Failed(why) => Err(Measurement::inconclusive(&format!("{what}: {why}"))),
+        QueryAnswer::Values(values) => {
             check(values, true)
                 .map_err(|measured| Measurement { found: format!("{what}: {}", measured.found), ..measured })?;
             Ok(values.first().copied().unwrap_or(f64::NAN))

@@ -20,11 +20,11 @@ fn metric(condition: &str) -> Metric {
     Metric { name: "latency".to_owned(), rule }
 }
 
-fn one(value: f64) -> Answer {
-    Answer::Values(vec![value])
+fn one(value: f64) -> QueryAnswer {
+    QueryAnswer::Values(vec![value])
 }
 
-fn shown(metric: &Metric, answers: &[Answer]) -> String {
+fn shown(metric: &Metric, answers: &[QueryAnswer]) -> String {
     let Measurement { verdict, found } = metric.measure(answers);
     format!("{}: {found}", verdict.as_str())
 }
@@ -39,16 +39,16 @@ fn semantics_26_a_success_rate_counts_on_enough_requests_only() {
         (one(0.0), one(100.0), "Fail: 0% of 100 requests succeed, minimum 99.5%"),
         (one(0.0), one(99.9), "NoData: 99 requests, fewer than minRequests (100)"),
         (one(0.0), one(0.0), "NoData: 0 requests, fewer than minRequests (100)"),
-        (Answer::Values(vec![]), one(200.0), "NoData: good: no series"),
-        (one(200.0), Answer::Values(vec![]), "NoData: total: no series"),
+        (QueryAnswer::Values(vec![]), one(200.0), "NoData: good: no series"),
+        (one(200.0), QueryAnswer::Values(vec![]), "NoData: total: no series"),
         (one(f64::NAN), one(200.0), "NoData: good: not a number (NaN)"),
         (one(1.0), one(f64::INFINITY), "Inconclusive: total: an infinite value"),
         (
             one(1.0),
-            Answer::Values(vec![1.0, 2.0]),
+            QueryAnswer::Values(vec![1.0, 2.0]),
             "Inconclusive: total: 2 series where one is meant: aggregate the query",
         ),
-        (Answer::Failed("timeout after 10 s".to_owned()), one(200.0), "Inconclusive: good: timeout after 10 s"),
+        (QueryAnswer::Failed("timeout after 10 s".to_owned()), one(200.0), "Inconclusive: good: timeout after 10 s"),
     ];
     for (good, total, expected) in cases {
         assert_eq!(shown(&rate(None), &[good, total]), expected);
@@ -94,9 +94,9 @@ fn semantics_27_only_numbers_pass_or_fail() {
         (one(1e-9), "Pass: 1e-9, must be value < 0.25"),
         (one(f64::NAN), "NoData: not a number (NaN)"),
         (one(f64::NEG_INFINITY), "Inconclusive: an infinite value"),
-        (Answer::Values(vec![]), "NoData: no series"),
-        (Answer::Values(vec![0.1, 0.1]), "Inconclusive: 2 series where one is meant: aggregate the query"),
-        (Answer::Failed("HTTP 503".to_owned()), "Inconclusive: HTTP 503"),
+        (QueryAnswer::Values(vec![]), "NoData: no series"),
+        (QueryAnswer::Values(vec![0.1, 0.1]), "Inconclusive: 2 series where one is meant: aggregate the query"),
+        (QueryAnswer::Failed("HTTP 503".to_owned()), "Inconclusive: HTTP 503"),
     ];
     for (answer, expected) in cases {
         assert_eq!(shown(&value, &[answer]), expected);
@@ -106,17 +106,17 @@ fn semantics_27_only_numbers_pass_or_fail() {
 #[test]
 fn conditions_over_several_series_take_all_of_them() {
     let metric = metric("max < 3 && count >= 2");
-    assert_eq!(shown(&metric, &[Answer::Values(vec![1.0, 2.0])]), "Pass: 1, 2, must be max < 3 && count >= 2");
+    assert_eq!(shown(&metric, &[QueryAnswer::Values(vec![1.0, 2.0])]), "Pass: 1, 2, must be max < 3 && count >= 2");
     assert_eq!(
-        shown(&metric, &[Answer::Values(vec![1.0, 2.0, 2.5, 3.0])]),
+        shown(&metric, &[QueryAnswer::Values(vec![1.0, 2.0, 2.5, 3.0])]),
         "Fail: 1, 2, 2.5 and 1 more, must be max < 3 && count >= 2"
     );
-    assert_eq!(shown(&metric, &[Answer::Values(vec![1.0, f64::NAN])]), "NoData: not a number (NaN)");
+    assert_eq!(shown(&metric, &[QueryAnswer::Values(vec![1.0, f64::NAN])]), "NoData: not a number (NaN)");
 }
 
 #[test]
 fn what_a_stranger_says_is_bounded() {
-    let found = metric("value < 1").measure(&[Answer::Failed("x".repeat(10_000))]).found;
+    let found = metric("value < 1").measure(&[QueryAnswer::Failed("x".repeat(10_000))]).found;
     assert!(found.chars().count() <= 200, "{found}");
 }
 
@@ -124,9 +124,9 @@ fn what_a_stranger_says_is_bounded() {
 fn semantics_27_a_part_that_is_larger_than_the_whole_or_less_than_nothing_is_no_evidence() {
     let metric = rate(None);
     for (good, verdict) in [(1000.0, Verdict::Pass), (1050.0, Verdict::Pass), (6000.0, Verdict::Inconclusive)] {
-        let measured = metric.measure(&[Answer::Values(vec![good]), Answer::Values(vec![1000.0])]);
+        let measured = metric.measure(&[QueryAnswer::Values(vec![good]), QueryAnswer::Values(vec![1000.0])]);
         assert_eq!(measured.verdict, verdict, "{good}: {}", measured.found);
     }
-    let measured = metric.measure(&[Answer::Values(vec![-5.0]), Answer::Values(vec![1000.0])]);
+    let measured = metric.measure(&[QueryAnswer::Values(vec![-5.0]), QueryAnswer::Values(vec![1000.0])]);
     assert!(measured.found.contains("must count the same requests"), "{}", measured.found);
 }

@@ -16,22 +16,21 @@
 //! Ville's inequality the mean ever reaches 1/0.05 in at most 5 % of all runs, however often and whenever one looks.
 //!
 //! Shares may differ from block to block, and from member to member within a group: only the difference of the groups'
-//! means in a block counts, so trouble that comes over all members at once, and goes, is none between the groups.
+//! means in a block counts, so an outage that hits both groups equally is no difference between them.
 
 use serde::{Deserialize, Serialize};
 
 /// False alarms are at most this share of runs in which the drop is just what is allowed.
 const FALSE_ALARMS: f64 = 0.05;
-/// Shares of failures in the control group for which the test has most power. What lies below the first is found as
-/// fast as the first.
+/// Shares of failures in the control group for which the test has most power. With smaller shares it detects a drop as
+/// fast as with the first.
 const BASELINES: [f64; 6] = [0.0003, 0.001, 0.003, 0.01, 0.03, 0.1];
-/// Excesses of the drop over the allowed one for which the test has most power. What lies below the first is found as
-/// fast as the first.
+/// Excesses of the drop over the allowed one for which the test has most power. Smaller excesses take longer to detect.
 const EXCESSES: [f64; 7] = [0.0005, 0.0015, 0.005, 0.015, 0.05, 0.15, 0.5];
-/// The most turns of the search for c°. Newton's method needs fewer; halving alone would come to the last bit with as
-/// many.
+/// The most iterations of the search for c°: enough for bisection alone to reach full precision. Newton's method needs
+/// fewer.
 const MAX_TURNS: usize = 64;
-/// Relative error of c°. Only its square enters the expectation, whose slope is zero there.
+/// Relative error of c°. It has only a second-order effect on the expectation.
 const TOLERANCE: f64 = 1e-10;
 
 /// Requests of a group, and those of them that failed. Extrapolated counts are no whole numbers.
@@ -44,7 +43,7 @@ pub struct Requests {
     pub failed: f64,
 }
 
-/// The state of the test: the logarithm of each alternative's value, baselines outside, excesses inside.
+/// The state of the test: the logarithm of each alternative's value, indexed by baseline and then by excess.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct DropTest {
@@ -52,11 +51,11 @@ pub struct DropTest {
 }
 
 impl DropTest {
-    /// The value from which on the drop is shown to be more than is allowed.
+    /// The e-value at which the null hypothesis is rejected: the drop is then shown to be more than is allowed.
     pub const SHOWN: f64 = 1.0 / FALSE_ALARMS;
 
-    /// Takes a block of requests into account, all of them new. Counts may be smaller than those of the real requests,
-    /// by one factor for all requests of a member, and the test stays valid: E[z^k] ≤ E[z]^k for k ≤ 1.
+    /// Takes a block of requests into account, all of them new. Each member's counts may be scaled by a factor k ≤ 1,
+    /// and the test stays valid: E[z^k] ≤ E[z]^k.
     pub fn observe(&mut self, max_drop: f64, control: Requests, updated: Requests) {
         self.logarithms.resize(BASELINES.len() * EXCESSES.len(), 0.0);
         // Nothing to compare: the nearest allowed point is then the alternative itself.
@@ -78,7 +77,7 @@ impl DropTest {
     pub fn value(&self) -> f64 {
         let Some(most) = self.logarithms.iter().copied().reduce(f64::max) else { return 1.0 };
         let sum: f64 = self.logarithms.iter().map(|one| (one - most).exp()).sum();
-        // A sum that is too large for a number shows no more than the largest number does.
+        // A sum that overflows counts as the largest number.
         (most + (sum / to_f64(self.logarithms.len())).ln()).min(700.0).exp()
     }
 

@@ -19,7 +19,7 @@ struct Before {
 
 /// The outcome of taking a recorded decision again.
 #[derive(Debug)]
-pub enum Outcome {
+pub enum ReplayOutcome {
     /// The decision was taken again.
     Decided {
         /// The decision.
@@ -38,15 +38,15 @@ pub enum Outcome {
 
 impl Replayer {
     /// Takes the next decision again. After a gap in the records call [`Self::forget`] first.
-    pub fn next(&mut self, recorded: &RecordedInputs) -> Outcome {
+    pub fn next(&mut self, recorded: &RecordedInputs) -> ReplayOutcome {
         let before = self.before.take();
         let (state, inputs, drift) = match (recorded, before) {
-            (RecordedInputs::NotReplayable { why }, _) => return Outcome::Unrecorded(*why),
+            (RecordedInputs::NotReplayable { why }, _) => return ReplayOutcome::Unrecorded(*why),
             (RecordedInputs::Base { state, inputs }, before) => {
                 let drift = before.map(|before| drift(state, &before.state)).unwrap_or_default();
                 ((**state).clone(), (**inputs).clone(), drift)
             }
-            (RecordedInputs::Difference { .. }, None) => return Outcome::Baseless,
+            (RecordedInputs::Difference { .. }, None) => return ReplayOutcome::Baseless,
             (RecordedInputs::Difference { inputs: diff }, Some(Before { state, mut inputs, commands })) => {
                 inputs.follow(&state.header.name, &commands, diff.fence);
                 inputs.apply(diff);
@@ -56,7 +56,7 @@ impl Replayer {
         let decision = decide(&state, &inputs);
         let digest = digest(&state, &decision);
         self.before = Some(Before { state: decision.state.clone(), inputs, commands: decision.commands.clone() });
-        Outcome::Decided { decision: Box::new(decision), digest, drift }
+        ReplayOutcome::Decided { decision: Box::new(decision), digest, drift }
     }
 
     /// Forgets the decision before: what follows builds on something else.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{ClusterStatus, Outcome};
+use crds::{ClusterStatus, ReportOutcome};
 
 use super::{MAX_CLUSTERS_IN_STATUS, View};
 use crate::campaign::Which;
@@ -20,7 +20,7 @@ pub(super) fn needing_attention(view: &View<'_>) -> Vec<ClusterStatus> {
     let (state, inputs) = (view.state(), view.inputs());
     let mut list = List::default();
     for member in &view.drifted {
-        list.troubled(member.outcome.map_or("", Outcome::as_str), member);
+        list.troubled(member.outcome.map_or("", ReportOutcome::as_str), member);
     }
     add_troubled(view, &mut list);
     if let Some(rollout) = inputs.desired.rollout() {
@@ -89,7 +89,7 @@ impl List {
     }
 
     fn troubled(&mut self, state: &str, trouble: &MemberTrouble) {
-        let outcome = trouble.outcome.map_or(UNANSWERED, Outcome::as_str);
+        let outcome = trouble.outcome.map_or(UNANSWERED, ReportOutcome::as_str);
         let message = match trouble.message.as_str() {
             "" => outcome.to_owned(),
             said if outcome == state => said.to_owned(),
@@ -160,9 +160,9 @@ fn add_unobserved(view: &View<'_>, list: &mut List) {
 
 /// The words for a member that is left out: the workload may have come since, too late for this run.
 fn skipped(view: &View<'_>, name: &str) -> String {
-    let report = view.inputs().answer(name).map(|(_, report)| report);
+    let report = view.inputs().report(name).map(|(_, report)| report);
     match report {
-        Some(report) if report.outcome == Outcome::Observed => {
+        Some(report) if report.outcome == ReportOutcome::Observed => {
             "has the workload by now; gets the accepted revision after the run".to_owned()
         }
         Some(report) => format!("{}; left out, since ifMissing is Skip", report.message),
@@ -172,7 +172,7 @@ fn skipped(view: &View<'_>, name: &str) -> String {
 
 /// The words for a member that is healthy, while a partition keeps old pods: a person has set that, so it comes last.
 fn partial(view: &View<'_>, name: &str) -> String {
-    let said = view.inputs().answer(name).map(|(_, report)| report.message.as_str());
+    let said = view.inputs().report(name).map(|(_, report)| report.message.as_str());
     said.unwrap_or("healthy, and the partition keeps pods of an older template").to_owned()
 }
 

@@ -219,7 +219,7 @@ fn before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Wai
 
 /// The wait of a rollout without members, as all that are meant lack the workload, and are left out.
 fn nobody_has_it(state: &RolloutState, run: &Run, inputs: &Inputs) -> Option<WaitingOn> {
-    let said = |name: &str| trouble(name, inputs.answer(name).map(|(_, report)| report));
+    let said = |name: &str| trouble(name, inputs.report(name).map(|(_, report)| report));
     let members: ShortList<MemberTrouble> = state.skipped().into_iter().map(said).collect();
     (!members.is_empty()).then(|| WaitingOn::NobodyHasIt { members, workload: words::workload(&run.payload) })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{Outcome, Payload, Revision, Verdict};
+use crds::{Payload, ReportOutcome, Revision, Verdict};
 
 use super::{MemberTrouble, PayloadWords, ShortList, UNANSWERED, WaitingOn};
 use crate::{Address, Millis, MissingSource, words};
@@ -41,7 +41,7 @@ impl WaitingOn {
     fn trouble_message(&self) -> Option<String> {
         Some(match self {
             Self::DeadlinePassed { members, deadline_seconds } => {
-                let contended = members.first.iter().all(|member| member.outcome == Some(Outcome::Contended));
+                let contended = members.first.iter().all(|member| member.outcome == Some(ReportOutcome::Contended));
                 let what = if contended {
                     "contended before being healthy".to_owned()
                 } else {
@@ -476,7 +476,7 @@ impl MemberTrouble {
     fn known(&self, most: usize) -> String {
         match (self.outcome, self.cause()) {
             (None, _) => UNANSWERED.to_owned(),
-            (Some(Outcome::Healthy), _) => "healthy, but not for long enough yet".to_owned(),
+            (Some(ReportOutcome::Healthy), _) => "healthy, but not for long enough yet".to_owned(),
             (Some(outcome), "") => outcome.as_str().to_owned(),
             (Some(_), cause) => crds::shortened(cause, most),
         }

@@ -1,6 +1,6 @@
 //! The agent, as `cluster-agent` has it: what it takes in, and one durable step after the other of what it does.
 
-use crds::{Intent, Outcome, images_hash};
+use crds::{Intent, ReportOutcome, images_hash};
 
 use super::Guarantee;
 use super::setup::{Bug, Fleet, images, is_bad};
@@ -77,7 +77,7 @@ enum Step {
     /// Change the workload.
     Change(Tag),
     /// Report the outcome.
-    Say(Outcome),
+    Say(ReportOutcome),
 }
 
 fn next_step(fleet: &Fleet, agent: &Agent) -> Option<Step> {
@@ -87,28 +87,28 @@ fn next_step(fleet: &Fleet, agent: &Agent) -> Option<Step> {
     if assignment.fence < agent.mark && !fleet.has(Bug::AgentTakesLowerFence) {
         return None;
     }
-    let say = |outcome: Outcome| (*said != Some(outcome)).then_some(Step::Say(outcome));
+    let say = |outcome: ReportOutcome| (*said != Some(outcome)).then_some(Step::Say(outcome));
     let given_up = *deadline == Deadline::Passed;
     let wanted = match assignment.intent {
-        Intent::Withdraw => return say(Outcome::Withdrawn),
-        Intent::Observe => return say(Outcome::Observed),
+        Intent::Withdraw => return say(ReportOutcome::Withdrawn),
+        Intent::Observe => return say(ReportOutcome::Observed),
         Intent::Apply if !given_up => assignment.tag,
         Intent::Apply | Intent::Return => assignment.back?,
     };
-    if *said == Some(Outcome::PreviousChanged) {
+    if *said == Some(ReportOutcome::PreviousChanged) {
         return None;
     }
     let overdue = *deadline == Deadline::Running(0);
     if agent.runs != wanted && assignment.reports_drift {
-        return say(Outcome::Drifted);
+        return say(ReportOutcome::Drifted);
     }
     if agent.runs == wanted {
         let healthy = agent.ready || fleet.has(Bug::AgentSaysHealthyEarly);
         return match (given_up, healthy) {
-            (true, _) => say(Outcome::Reverted),
-            (false, true) => say(Outcome::Healthy),
+            (true, _) => say(ReportOutcome::Reverted),
+            (false, true) => say(ReportOutcome::Healthy),
             (false, false) if overdue => Some(Step::GiveUp),
-            (false, false) => say(Outcome::Progressing),
+            (false, false) => say(ReportOutcome::Progressing),
         };
     }
     if overdue {
@@ -117,7 +117,7 @@ fn next_step(fleet: &Fleet, agent: &Agent) -> Option<Step> {
     let drifted = *applied == Some(wanted);
     let expected =
         given_up || assignment.expected.map_or(assignment.intent == Intent::Return, |expected| expected == agent.runs);
-    if drifted || expected { Some(Step::Change(wanted)) } else { say(Outcome::PreviousChanged) }
+    if drifted || expected { Some(Step::Change(wanted)) } else { say(ReportOutcome::PreviousChanged) }
 }
 
 /// True if there is anything to do.
@@ -157,14 +157,14 @@ pub fn work(fleet: &Fleet, state: &mut State, member: usize) -> bool {
     true
 }
 
-fn say(state: &mut State, member: usize, outcome: Outcome) {
+fn say(state: &mut State, member: usize, outcome: ReportOutcome) {
     let Member { agent, sent, stored, .. } = &mut state.members[member];
     let Some(local) = &mut agent.local else { return };
     local.said = Some(outcome);
-    if outcome == Outcome::Healthy && agent.ready && local.assignment.intent == Intent::Apply {
+    if outcome == ReportOutcome::Healthy && agent.ready && local.assignment.intent == Intent::Apply {
         agent.proven = local.assignment.fence;
     }
-    if outcome == Outcome::Healthy && matches!(local.deadline, Deadline::Running(_)) {
+    if outcome == ReportOutcome::Healthy && matches!(local.deadline, Deadline::Running(_)) {
         local.deadline = Deadline::Met;
     }
     let sequence = sent.iter().chain(stored.iter()).map(|report| report.sequence).max().unwrap_or(0) + 1;

@@ -11,7 +11,7 @@ use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use crds::{Intent, Outcome, RolloutAssignment, RunOutcome};
+use crds::{Intent, ReportOutcome, RolloutAssignment, RunOutcome};
 use rollout_core::{
     Claims, Clock, Decision, Map, MemberRecord, MemberStage, Millis, PastRun, Reachability, RolloutState, Silence,
     Stage,
@@ -191,7 +191,7 @@ pub struct Agent {
 pub struct Local {
     pub assignment: Assignment,
     /// The outcome that the status tells; none: nothing yet.
-    pub said: Option<Outcome>,
+    pub said: Option<ReportOutcome>,
     /// The image that was applied under this assignment.
     pub applied: Option<Tag>,
     pub deadline: Deadline,
@@ -222,14 +222,14 @@ pub struct Report {
 }
 
 /// Outcomes of the modelled agents, by number.
-pub const OUTCOMES: [Outcome; 7] = [
-    Outcome::Observed,
-    Outcome::Progressing,
-    Outcome::Healthy,
-    Outcome::PreviousChanged,
-    Outcome::Withdrawn,
-    Outcome::Reverted,
-    Outcome::Drifted,
+pub const OUTCOMES: [ReportOutcome; 7] = [
+    ReportOutcome::Observed,
+    ReportOutcome::Progressing,
+    ReportOutcome::Healthy,
+    ReportOutcome::PreviousChanged,
+    ReportOutcome::Withdrawn,
+    ReportOutcome::Reverted,
+    ReportOutcome::Drifted,
 ];
 
 impl Kept<Committed> {

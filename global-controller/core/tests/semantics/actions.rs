@@ -1,6 +1,6 @@
 //! Rules 29, 32, 33 and 44: abort and retry, and that each action is taken up once.
 
-use crds::{ActionKind, ActionOutcome, Outcome, Phase};
+use crds::{ActionKind, ActionOutcome, Phase, ReportOutcome};
 use rollout_core::Stage;
 
 use crate::world::{Spec, World, images};
@@ -120,10 +120,10 @@ fn semantics_44_abort_of_a_run_that_only_finishes_takes_the_healthy_back_too() {
     });
     let mut world = World::fleet(3, spec);
     world.tell_to_apply(&["m01", "m02", "m03"]);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.decide();
     world.advance(20);
-    world.answer("m02", Outcome::Reverted);
+    world.answer("m02", ReportOutcome::Reverted);
     world.decide();
     assert_eq!(world.reason(), "Finishing");
     world.act(ActionKind::Abort);

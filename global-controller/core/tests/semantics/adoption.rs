@@ -1,6 +1,6 @@
 //! Rule 42: an empty store adopts.
 
-use crds::{ActionKind, Outcome, Phase};
+use crds::{ActionKind, Phase, ReportOutcome};
 use rollout_core::{Reachability, Stage};
 
 use crate::world::{World, images};
@@ -290,7 +290,7 @@ fn semantics_42_a_rollout_that_never_ran_just_starts() {
     let mut world = World::of(&["m1"], TWO_STEPS);
     world.lose_and_adopt();
     assert_eq!((world.reason(), world.state.header.epoch), ("Pause", 2));
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.finish();
     assert_eq!(world.state.run().unwrap().stage, Stage::Succeeded);
 }

@@ -129,7 +129,9 @@ fn semantics_27_a_watchdog_gone_silent_is_no_data_and_not_health() {
     let mut world = world("{match: {severity: critical}, watchdog: {silentSeconds: 90}}");
     world.pass(60);
     assert_eq!(world.reason(), "GateNoData", "it was never told");
-    assert!(world.message().contains("alert Watchdog was not told for 90 s, so others may fire unheard: m1, m2"));
+    assert!(
+        world.message().contains("alert Watchdog was not received for 90 s, so other alerts may be missed: m1, m2")
+    );
     assert_eq!(world.phase(), Phase::Holding);
     world.fires("w", &[("alertname", "Watchdog")], 9_999);
     world.rest();
@@ -157,7 +159,7 @@ fn semantics_27_a_member_with_a_watchdog_of_its_own_is_judged_by_that() {
     world.advance(50);
     world.rest();
     assert_eq!(world.reason(), "GateNoData");
-    assert!(world.message().ends_with("unheard: m2"), "{}", world.message());
+    assert!(world.message().ends_with("may be missed: m2"), "{}", world.message());
     let gate = world.summary().status.gate.unwrap();
     assert_eq!(gate.verdict, Some(Verdict::NoData));
 }

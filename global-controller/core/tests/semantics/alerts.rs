@@ -124,7 +124,7 @@ fn semantics_26_a_hold_is_named_for_its_reason_and_over_when_the_reason_is() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     world.edit(|spec| spec.analysis = Some("{interval: 10}".to_owned()));
     world.gates = configured();
-    let few = vec![rollout_core::Answer::Values(vec![10.0]), rollout_core::Answer::Values(vec![10.0])];
+    let few = vec![rollout_core::QueryAnswer::Values(vec![10.0]), rollout_core::QueryAnswer::Values(vec![10.0])];
     world.says("success-rate", Some("m1"), few);
     world.pass(60);
     assert_eq!(world.firing(), ["RolloutHeld run=1 reason=GateNoData"]);

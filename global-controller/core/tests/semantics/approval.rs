@@ -1,6 +1,6 @@
 //! Rules 9 and 44: a step that waits for a person, and which approvals count.
 
-use crds::{ActionKind, GateMode, Outcome, Phase};
+use crds::{ActionKind, GateMode, Phase, ReportOutcome};
 use rollout_core::{Stage, WaitingOn};
 
 use crate::world::{Spec, World};
@@ -74,13 +74,13 @@ fn semantics_09_an_approval_that_comes_during_the_pause_waits_for_its_end() {
 #[test]
 fn semantics_09_an_approval_overrules_neither_an_unhealthy_member_nor_a_pause_by_hand() {
     let mut world = awaiting();
-    world.answer_saying("m1", Outcome::Progressing, "a pod died");
+    world.answer_saying("m1", ReportOutcome::Progressing, "a pod died");
     world.decide();
     let approval = world.act(ActionKind::Approve);
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!((world.reason(), world.phase()), ("MemberUnhealthy", Phase::Verifying));
     world.edit(|spec| spec.paused = true);
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.decide();
     assert_eq!((world.reason(), world.outcome_of(&approval).as_str()), ("Paused", "Pending"));
     world.edit(|spec| spec.paused = false);

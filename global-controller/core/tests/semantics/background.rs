@@ -1,7 +1,7 @@
 //! Measuring through the whole run: what fails there takes it back wherever it stands, and nothing else follows from
 //! it.
 
-use crds::{ActionKind, Outcome, Phase};
+use crds::{ActionKind, Phase, ReportOutcome};
 use rollout_core::{MemberStage, Stage};
 
 use crate::validation::wrong;
@@ -63,10 +63,10 @@ fn it_begins_an_interval_after_the_first_member_is_healthy() {
     let mut world = world("{interval: 10, background: true}");
     world.decide();
     assert_eq!(world.due().next_at, None, "there is nobody to measure yet");
-    world.all_answer(&["m1", "m2", "m3", "m4"], Outcome::Observed);
+    world.all_answer(&["m1", "m2", "m3", "m4"], ReportOutcome::Observed);
     world.decide();
     world.advance(100);
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.due().next_at, Some(world.now + 10_000));
 }
@@ -212,7 +212,7 @@ fn what_is_measured_once_for_all_does_not_wait_for_the_last_member() {
     );
     world.tell_to_apply(&["m1", "m2", "m3", "m4"]);
     for member in ["m1", "m2", "m3"] {
-        world.answer(member, Outcome::Healthy);
+        world.answer(member, ReportOutcome::Healthy);
         world.decide();
         world.advance(6);
         world.measure();

@@ -1,6 +1,6 @@
 //! Rules 12, 33 and 37: how many members may be in flux, fail or be silent, and `minReadySeconds`.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::world::{Spec, World};
@@ -25,12 +25,12 @@ fn semantics_12_strict_keeps_no_more_in_flux_than_may_still_fail_and_one() {
     };
     let mut world = fleet(6, strict);
     assert_eq!(world.applied().len(), 2, "1 may fail, and 0 have");
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m03: run 1 v2 over v1, previous v1"]);
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     world.decide();
     world.advance(30);
-    world.answer("m04", Outcome::Healthy);
+    world.answer("m04", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Return m02: run 1 v1, previous v1", "Apply m05: run 1 v2 over v1, previous v1"]);
     assert_eq!(world.summary().status.counts.in_flux, 1, "1 has failed");
     assert_eq!(fleet(6, |spec| spec.max_failures = Some("1".to_owned())).applied().len(), 4, "Soft is the default");
@@ -53,7 +53,7 @@ fn semantics_12_with_strict_a_silent_member_in_flux_may_have_failed() {
         )
     );
     world.set_reachability("m01", Reachability::Reachable);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m02: run 1 v2 over v1, previous v1"]);
 }
 
@@ -110,7 +110,7 @@ fn semantics_33_a_run_in_which_nobody_is_healthy_does_not_succeed_however_many_m
 #[test]
 fn semantics_37_an_owed_member_that_comes_back_failed_counts_then() {
     let mut world = fleet(3, |spec| spec.max_unreachable = Some("1".to_owned()));
-    world.answer("m02", Outcome::Progressing);
+    world.answer("m02", ReportOutcome::Progressing);
     world.silence("m02");
     world.finish();
     assert_eq!(world.phase(), Phase::Succeeded);
@@ -126,14 +126,14 @@ fn semantics_37_an_owed_member_that_comes_back_failed_counts_then() {
 #[test]
 fn a_member_counts_as_healthy_after_min_ready_seconds_without_a_break() {
     let mut world = fleet(1, |spec| spec.min_ready_seconds = Some(10));
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.decide();
     assert_eq!((world.reason(), world.wake_at), ("MemberHealth", Some(world.now + 10_000)));
     world.advance(9);
-    world.answer("m01", Outcome::Progressing);
+    world.answer("m01", ReportOutcome::Progressing);
     world.decide();
     world.advance(1);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.decide();
     world.advance(9);
     world.silence("m01");
@@ -152,7 +152,7 @@ fn a_member_counts_as_healthy_after_min_ready_seconds_without_a_break() {
 fn min_ready_seconds_are_part_of_the_deadline_and_less_than_it() {
     let mut world = fleet(2, |spec| spec.min_ready_seconds = Some(10));
     world.advance(25);
-    world.all_answer(&["m01", "m02"], Outcome::Healthy);
+    world.all_answer(&["m01", "m02"], ReportOutcome::Healthy);
     world.decide();
     world.advance(5);
     assert_eq!(world.assigned().len(), 2, "both return");

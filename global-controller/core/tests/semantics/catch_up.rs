@@ -1,6 +1,6 @@
 //! Rule 35: after a success, members that join get the accepted revision, and others nothing.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::world::{Spec, World, images};
@@ -32,11 +32,11 @@ fn semantics_35_later_joiners_get_the_accepted_revision_one_wave_at_a_time() {
         ]
     );
     assert_eq!((world.phase(), world.reason()), (Phase::Succeeded, "Observation"));
-    world.all_answer(&["m05", "m06"], Outcome::Observed);
+    world.all_answer(&["m05", "m06"], ReportOutcome::Observed);
     assert_eq!(world.assigned().len(), 2);
-    world.answer("m05", Outcome::Healthy);
+    world.answer("m05", ReportOutcome::Healthy);
     assert_eq!(world.decide(), [""; 0], "m07 waits until m06 is healthy, too");
-    world.answer("m06", Outcome::Healthy);
+    world.answer("m06", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Observe m07: run 1 v2"]);
     world.finish();
     assert_eq!((world.reason(), world.applied().len()), ("done", 7));

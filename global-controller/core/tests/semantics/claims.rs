@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::{
     Claim, ClaimTable, Contender, Map, MemberFacts, Reachability, Rollout, claim_of, targets, wanted_by_older,
 };
@@ -126,7 +126,7 @@ fn semantics_07_a_claim_is_kept_until_the_member_that_left_has_forgotten_the_rol
     world.join("m02", "test");
     assert_eq!(world.assigned(), ["Withdraw m02: run 1 v2 over v1, previous v1"]);
     assert_eq!(world.claimed().len(), 2);
-    world.answer("m02", Outcome::Withdrawn);
+    world.answer("m02", ReportOutcome::Withdrawn);
     assert_eq!(world.decide_claims(), claims("Release", &["m02"]));
 }
 

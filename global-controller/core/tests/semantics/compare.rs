@@ -1,7 +1,7 @@
 //! The control group: updated members are judged against those that are not updated yet, in the same time.
 
 use crds::{Phase, Verdict};
-use rollout_core::{Answer, MemberStage, Reachability};
+use rollout_core::{MemberStage, QueryAnswer, Reachability};
 
 use crate::world::measures::{canaries, configured, key};
 use crate::world::{World, events};
@@ -132,7 +132,7 @@ fn a_fix_passes_while_the_control_group_is_still_bad() {
 #[test]
 fn a_member_below_the_minimum_is_not_judged_before_the_control_group_is_known() {
     let mut world = compared();
-    let fails = || vec![Answer::Failed("HTTP 503".to_owned()); 8];
+    let fails = || vec![QueryAnswer::Failed("HTTP 503".to_owned()); 8];
     world.says(DROP, None, fails());
     world.serve(&["m1"], 500.0, 0.02);
     world.pass(60);
@@ -165,7 +165,7 @@ fn semantics_26_too_few_requests_of_the_control_group_are_no_data_and_roll_nothi
 #[test]
 fn semantics_27_a_prometheus_that_is_away_neither_passes_nor_fails_a_comparison() {
     let mut world = compared();
-    world.says(DROP, None, vec![Answer::Failed("HTTP 503".to_owned()); 8]);
+    world.says(DROP, None, vec![QueryAnswer::Failed("HTTP 503".to_owned()); 8]);
     world.pass(200);
     assert_eq!(world.reason(), "GateInconclusive");
     world.said.clear();

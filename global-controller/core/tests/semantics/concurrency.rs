@@ -1,6 +1,6 @@
 //! Rule 12: how many members may be in flux.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 
 use crate::world::{Spec, World};
 
@@ -55,9 +55,9 @@ fn semantics_12_a_changed_max_concurrency_applies_at_once() {
     assert_eq!(world.assigned().len(), 3, "up to 4 of 10");
     world.edit(|spec| spec.max_concurrency = Some("2".to_owned()));
     assert_eq!(world.assigned(), [""; 0]);
-    world.all_answer(&["m01", "m02"], Outcome::Healthy);
+    world.all_answer(&["m01", "m02"], ReportOutcome::Healthy);
     assert_eq!(world.assigned(), [""; 0], "two are still in flux");
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m05: run 1 v2 over v1, previous v1"]);
 }
 
@@ -65,14 +65,14 @@ fn semantics_12_a_changed_max_concurrency_applies_at_once() {
 fn semantics_12_members_are_told_in_order_as_others_become_healthy() {
     let mut world = fleet(4, Some("2"), "[{setWeight: 100}]");
     assert_eq!(world.assigned().len(), 4, "all are observed at once: that touches nothing");
-    world.all_answer(&["m04", "m02", "m03"], Outcome::Observed);
+    world.all_answer(&["m04", "m02", "m03"], ReportOutcome::Observed);
     assert_eq!(
         world.assigned(),
         ["Apply m02: run 1 v2 over v1, previous v1", "Apply m03: run 1 v2 over v1, previous v1"]
     );
-    world.answer("m01", Outcome::Observed);
+    world.answer("m01", ReportOutcome::Observed);
     assert_eq!(world.assigned(), [""; 0]);
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m01: run 1 v2 over v1, previous v1"]);
 }
 
@@ -81,7 +81,7 @@ fn semantics_12_a_member_in_flux_of_a_superseded_run_does_not_keep_the_fix_from_
     let mut world = World::in_first_pause();
     world.advance(60);
     world.tell_to_apply(&["m2"]);
-    world.answer_saying("m2", Outcome::Progressing, "crash loop");
+    world.answer_saying("m2", ReportOutcome::Progressing, "crash loop");
     world.decide();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(world.tell_to_apply(&["m1"]), ["Apply m1: run 2 v3 over v2, previous v1"], "m2 hangs in a later wave");

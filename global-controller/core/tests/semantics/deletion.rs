@@ -1,6 +1,6 @@
 //! Rule 34: deletion withdraws, changes no workload, and waits for nobody.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 
 use crate::world::{Spec, World};
 
@@ -35,12 +35,12 @@ fn semantics_34_a_member_is_forgotten_when_it_has_acknowledged() {
     let mut world = in_the_pause_of_two();
     world.deleted = true;
     world.decide();
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     assert_eq!(world.decide(), ["ReleaseFinalizer"], "that was no acknowledgement");
-    world.answer("m02", Outcome::Withdrawn);
+    world.answer("m02", ReportOutcome::Withdrawn);
     assert_eq!(world.decide(), ["Forget m02"]);
     assert!(!world.state.is_spent());
-    world.answer("m01", Outcome::Withdrawn);
+    world.answer("m01", ReportOutcome::Withdrawn);
     assert_eq!(world.decide(), ["Forget m01"]);
     assert!(world.state.is_spent());
     assert_eq!(world.reason(), "done");

@@ -1,6 +1,6 @@
 //! Rule 7 with `order`: priorities and failure domains.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 use rollout_core::order;
 
 use crate::world::{Spec, World};
@@ -69,7 +69,7 @@ fn semantics_12_no_more_members_of_a_domain_are_in_flux_than_it_bears() {
         let mut world = fleet(&order, "[{setWeight: 100}]", &members);
         world.edit(|spec| spec.max_concurrency = Some("5".to_owned()));
         world.decide();
-        world.all_answer(&["a1", "a2", "a3", "b1", "b2"], Outcome::Observed);
+        world.all_answer(&["a1", "a2", "a3", "b1", "b2"], ReportOutcome::Observed);
         let orders = world.assigned();
         let told = |domain: char| orders.iter().filter(|order| order.starts_with(&format!("Apply {domain}"))).count();
         assert_eq!((told('a'), told('b')), expected, "{limit}: {orders:?}");

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{ActionKind, OnDeadline, OnDrift, Outcome, Phase};
+use crds::{ActionKind, OnDeadline, OnDrift, Phase, ReportOutcome};
 use rollout_core::{MemberRecord, MemberStage, Reachability, Run};
 
 use crate::world::{Spec, World, images};
@@ -82,7 +82,7 @@ fn semantics_22_without_enforce_drift_is_repaired_until_the_success_and_reported
     assert_eq!((world.phase(), world.summary().status.counts.healthy), (Phase::Succeeded, 3));
 
     meddle(&mut world, "m2");
-    world.answer_saying("m2", Outcome::Drifted, WHO);
+    world.answer_saying("m2", ReportOutcome::Drifted, WHO);
     assert_eq!(
         world.decide(),
         [format!("Warning MemberDrifted: m2 no longer runs what it was told to, which is not repaired: {WHO}")]
@@ -140,7 +140,7 @@ fn semantics_22_what_was_said_before_an_order_came_again_says_nothing_about_it()
         (world.state_of("m2"), world.assigned()),
         ("Unhealthy: told, but its agent has not answered yet".to_owned(), vec![])
     );
-    world.answer_saying("m2", Outcome::Contended, "argocd");
+    world.answer_saying("m2", ReportOutcome::Contended, "argocd");
     assert_eq!(world.decide(), [""; 0], "it is known that somebody else has changed it");
     assert_eq!(world.state_of("m2"), "Contended: argocd");
 }
@@ -151,7 +151,7 @@ fn semantics_22_after_a_rollback_drift_is_reported_and_changes_nothing_else() {
     assert_eq!(reported(&world), ["m1", "m2"]);
     let before = world.summary().status;
     meddle(&mut world, "m1");
-    world.answer_saying("m1", Outcome::Drifted, "argocd has set app to shop:v9 instead of shop:v1");
+    world.answer_saying("m1", ReportOutcome::Drifted, "argocd has set app to shop:v9 instead of shop:v1");
     let told = "Warning MemberDrifted: m1 no longer runs what it was told to, which is not repaired: argocd has set app to shop:v9 instead of shop:v1";
     assert_eq!(world.decide(), [told]);
     assert_eq!(world.state_of("m1"), "Drifted: argocd has set app to shop:v9 instead of shop:v1");
@@ -254,7 +254,7 @@ fn semantics_22_an_invalid_object_keeps_nobody_under_repair_after_a_rollback() {
 fn semantics_22_a_member_that_is_unhealthy_at_the_end_gets_no_deadline_with_the_repeated_order() {
     let mut world = world(|_| ());
     world.finish();
-    world.answer_saying("m1", Outcome::Progressing, "1 of 2 pods");
+    world.answer_saying("m1", ReportOutcome::Progressing, "1 of 2 pods");
     world.decide();
     world.edit(|spec| spec.enforce = false);
     assert_eq!(world.assigned().len(), 3);
@@ -281,7 +281,7 @@ fn semantics_22_a_contended_member_fails_at_once_and_its_return_is_an_order_of_i
     world.tell_to_apply(&["m1", "m2"]);
     world.obey("m2");
     let said = "argocd has set other images 3 times within 60 minutes, the last time app to shop:v1 instead of shop:v2";
-    world.answer_saying("m1", Outcome::Contended, said);
+    world.answer_saying("m1", ReportOutcome::Contended, said);
     assert_eq!(
         world.decide(),
         [
@@ -308,7 +308,7 @@ fn semantics_22_a_return_that_is_contended_is_not_complete() {
     world.advance(30);
     world.decide();
     world.obey("m2");
-    world.answer_saying("m1", Outcome::Contended, "argocd");
+    world.answer_saying("m1", ReportOutcome::Contended, "argocd");
     world.decide();
     assert_eq!((world.phase(), world.state_of("m1")), (Phase::RollingBack, "Returning: Contended: argocd".to_owned()));
     world.advance(30);
@@ -321,7 +321,7 @@ fn semantics_22_a_return_that_is_contended_is_not_complete() {
 fn semantics_22_a_member_that_is_contended_after_having_been_healthy_has_failed_after_a_minute() {
     let mut world = world(|_| ());
     world.rest();
-    world.answer_saying("m1", Outcome::Contended, "argocd");
+    world.answer_saying("m1", ReportOutcome::Contended, "argocd");
     assert_eq!(world.decide(), ["Warning MemberContended: m1 is contended, and not repaired any more: argocd"]);
     assert_eq!((world.reason(), world.state_of("m1")), ("MemberUnhealthy", "Contended: argocd".to_owned()));
     world.advance(59);
@@ -340,7 +340,7 @@ fn semantics_22_with_min_ready_seconds_a_contended_member_does_not_become_health
     world.obey_all();
     world.decide();
     assert!(world.state.members["m1"].ready_since.is_some());
-    world.answer("m1", Outcome::Contended);
+    world.answer("m1", ReportOutcome::Contended);
     world.decide();
     assert_eq!(world.state.members["m1"].ready_since, None);
     assert!(matches!(stage(&world, "m1"), MemberStage::Applying { .. }));
@@ -351,7 +351,7 @@ fn semantics_22_and_32_with_manual_a_contended_member_holds_the_run_until_it_is_
     let mut world = world(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
     world.tell_to_apply(&["m1", "m2"]);
     world.obey("m2");
-    world.answer_saying("m1", Outcome::Contended, "argocd");
+    world.answer_saying("m1", ReportOutcome::Contended, "argocd");
     world.decide();
     assert_eq!((world.phase(), world.reason()), (Phase::Holding, "DeadlinePassed"));
     assert!(
@@ -369,7 +369,7 @@ fn semantics_22_and_32_with_manual_a_contended_member_holds_the_run_until_it_is_
 fn semantics_22_after_the_success_a_contended_member_is_shown_and_a_changed_enforce_tries_again() {
     let mut world = world(|_| ());
     world.finish();
-    world.answer_saying("m1", Outcome::Contended, "argocd");
+    world.answer_saying("m1", ReportOutcome::Contended, "argocd");
     world.decide();
     world.advance(100_000);
     assert_eq!(world.decide(), [""; 0]);
@@ -452,7 +452,7 @@ fn semantics_22_where_git_says_something_else_the_run_holds_before_anybody_is_ch
     let mut world = world(|_| ());
     world.decide();
     for member in ["m1", "m2"] {
-        world.answer_saying(member, Outcome::OwnedByGit, GIT);
+        world.answer_saying(member, ReportOutcome::OwnedByGit, GIT);
     }
     assert_eq!(world.assigned(), [""; 0]);
     assert_eq!((world.phase(), world.reason()), (Phase::Holding, "OwnedByGit"));
@@ -470,13 +470,13 @@ fn semantics_22_a_member_that_git_has_set_back_has_not_failed_and_has_its_whole_
     world.tell_to_apply(&["m1", "m2"]);
     world.obey("m2");
     world.advance(20);
-    world.answer_saying("m1", Outcome::OwnedByGit, GIT);
+    world.answer_saying("m1", ReportOutcome::OwnedByGit, GIT);
     world.decide();
     assert_eq!((world.phase(), world.reason()), (Phase::Holding, "OwnedByGit"));
     assert_eq!(world.state_of("m1"), format!("OwnedByGit: {GIT}"));
     world.advance(600);
     assert_eq!((world.assigned(), world.reason()), (vec![], "OwnedByGit"));
-    world.answer_saying("m1", Outcome::Progressing, "1 of 2 pods");
+    world.answer_saying("m1", ReportOutcome::Progressing, "1 of 2 pods");
     world.decide();
     world.advance(20);
     world.decide();
@@ -489,7 +489,7 @@ fn semantics_22_a_member_that_git_has_set_back_has_not_failed_and_has_its_whole_
 fn semantics_22_a_person_has_what_git_has_set_back_tried_again() {
     let mut world = world(|_| ());
     world.tell_to_apply(&["m1", "m2"]);
-    world.answer_saying("m1", Outcome::OwnedByGit, GIT);
+    world.answer_saying("m1", ReportOutcome::OwnedByGit, GIT);
     world.decide();
     let message = world.summary().status.waiting_on.unwrap().message;
     assert!(message.contains("kubectl clusterrollout retry checkout --why REASON"), "{message}");

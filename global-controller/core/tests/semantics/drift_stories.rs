@@ -1,6 +1,6 @@
 //! Rule 22, whatever people, members and time do: each assignment says about drift what it should.
 
-use crds::{ActionKind, Intent, OnDrift, Outcome, Phase};
+use crds::{ActionKind, Intent, OnDrift, Phase, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
@@ -15,7 +15,7 @@ use crate::world::{Spec, World};
 enum Happening {
     ObeyAll,
     Obey(usize),
-    Say(usize, Outcome),
+    Say(usize, ReportOutcome),
     Meddle(usize),
     Enforce(bool),
     Payload(&'static str),
@@ -31,7 +31,12 @@ enum Happening {
 fn happening() -> impl Strategy<Value = Happening> {
     use Happening::*;
     let member = 1..7_usize;
-    let said = select(vec![Outcome::Drifted, Outcome::Contended, Outcome::Progressing, Outcome::Healthy]);
+    let said = select(vec![
+        ReportOutcome::Drifted,
+        ReportOutcome::Contended,
+        ReportOutcome::Progressing,
+        ReportOutcome::Healthy,
+    ]);
     let reach = select(vec![Reachability::Reachable, Reachability::Unreachable, Reachability::Unknown]);
     prop_oneof![
         12 => Just(ObeyAll),

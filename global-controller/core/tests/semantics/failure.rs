@@ -1,6 +1,6 @@
 //! Rules 12, 28, 32 and 33: a member that fails, alone and within the budget.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 
 use crate::world::{Spec, World};
 
@@ -61,9 +61,9 @@ fn semantics_12_a_changed_max_failures_applies_at_once() {
 #[test]
 fn semantics_28_a_member_past_its_deadline_fails_and_returns_at_once_to_its_own_previous_state() {
     let mut world = fleet(4, "1");
-    world.answer_saying("m01", Outcome::Progressing, "1 of 2 pods");
+    world.answer_saying("m01", ReportOutcome::Progressing, "1 of 2 pods");
     world.advance(20);
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.decide();
     world.now += 9_999;
     assert_eq!(world.decide(), [""; 0]);
@@ -112,17 +112,17 @@ fn semantics_28_a_return_carries_the_previous_images_of_the_containers_that_were
 #[test]
 fn semantics_28_a_member_that_was_healthy_fails_after_60_seconds_without_a_break() {
     let mut world = fleet(2, "1");
-    world.all_answer(&["m01", "m02"], Outcome::Healthy);
+    world.all_answer(&["m01", "m02"], ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.reason(), "Pause");
-    world.answer_saying("m01", Outcome::Progressing, "crash loop");
+    world.answer_saying("m01", ReportOutcome::Progressing, "crash loop");
     world.decide();
     world.advance(59);
     assert_eq!(world.decide(), [""; 0]);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.decide();
     world.advance(30);
-    world.answer_saying("m01", Outcome::Progressing, "crash loop");
+    world.answer_saying("m01", ReportOutcome::Progressing, "crash loop");
     world.decide();
     world.advance(59);
     assert_eq!(world.assigned(), [""; 0], "there was a break");
@@ -139,8 +139,8 @@ fn semantics_28_a_member_that_was_healthy_fails_after_60_seconds_without_a_break
 #[test]
 fn semantics_28_a_member_whose_api_server_refuses_fails_at_its_deadline() {
     let mut world = fleet(2, "1");
-    world.answer("m02", Outcome::Healthy);
-    world.answer_saying("m01", Outcome::Refused, "quota exceeded");
+    world.answer("m02", ReportOutcome::Healthy);
+    world.answer_saying("m01", ReportOutcome::Refused, "quota exceeded");
     world.decide();
     assert_eq!(world.reason(), "Refused");
     world.advance(30);
@@ -151,8 +151,8 @@ fn semantics_28_a_member_whose_api_server_refuses_fails_at_its_deadline() {
 fn semantics_28_before_anything_was_applied_nothing_fails() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 100}]");
     world.decide();
-    world.answer_saying("m1", Outcome::Refused, "no");
-    world.answer_saying("m2", Outcome::WorkloadMissing, "no");
+    world.answer_saying("m1", ReportOutcome::Refused, "no");
+    world.answer_saying("m2", ReportOutcome::WorkloadMissing, "no");
     world.decide();
     assert_eq!((world.reason(), world.wake_at), ("WorkloadMissing", None));
     world.advance(86_400);
@@ -163,7 +163,7 @@ fn semantics_28_before_anything_was_applied_nothing_fails() {
 fn semantics_28_after_the_run_has_ended_no_member_fails() {
     let mut world = World::of(&["m1"], "[{setWeight: 100}]");
     world.finish();
-    world.answer_saying("m1", Outcome::Progressing, "crash loop");
+    world.answer_saying("m1", ReportOutcome::Progressing, "crash loop");
     world.decide();
     world.advance(3600);
     assert_eq!(world.decide(), [""; 0]);
@@ -172,7 +172,7 @@ fn semantics_28_after_the_run_has_ended_no_member_fails() {
 #[test]
 fn semantics_28_failures_of_members_that_left_still_count() {
     let mut world = fleet(4, "1");
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.advance(30);
     assert_eq!(world.assigned()[0], "Return m01: run 1 v1, previous v1");
     world.join("m01", "test");
@@ -189,9 +189,9 @@ fn semantics_28_failures_of_members_that_left_still_count() {
 fn semantics_33_a_success_lists_the_tolerated_failures_and_is_not_complete() {
     let mut world = fleet(3, "1");
     world.advance(30);
-    world.all_answer(&["m02"], Outcome::Healthy);
+    world.all_answer(&["m02"], ReportOutcome::Healthy);
     world.decide();
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(
         world.message(),
@@ -220,7 +220,7 @@ fn semantics_33_a_success_lists_the_tolerated_failures_and_is_not_complete() {
 fn semantics_33_a_member_that_does_not_come_back_delays_the_success_until_its_deadline_and_keeps_its_previous_state() {
     let mut world = fleet(2, "1");
     world.agents.get_mut("m01").unwrap().runs = Some(crate::world::images("v2"));
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.advance(30);
     world.decide();
     world.advance(29);
@@ -255,11 +255,11 @@ fn semantics_33_at_least_one_member_is_healthy_or_all_is_rolled_back() {
 fn semantics_32_manual_nothing_returns_and_the_run_holds() {
     let mut world = fleet(3, "1");
     world.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
-    world.all_answer(&["m01", "m02"], Outcome::Healthy);
+    world.all_answer(&["m01", "m02"], ReportOutcome::Healthy);
     world.decide();
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     world.decide();
-    world.answer_saying("m01", Outcome::Progressing, "crash loop");
+    world.answer_saying("m01", ReportOutcome::Progressing, "crash loop");
     world.decide();
     world.advance(60);
     assert_eq!(

@@ -1,7 +1,7 @@
 //! Metrics that each member's own Prometheus is asked for, by its agent.
 
 use crds::{GateMode, Phase};
-use rollout_core::{Answer, Whom};
+use rollout_core::{QueryAnswer, Whom};
 
 use crate::validation::wrong;
 use crate::world::World;
@@ -46,7 +46,7 @@ fn the_hub_needs_no_prometheus_and_its_minimum_counts() {
 #[test]
 fn semantics_27_an_agent_that_cannot_answer_holds_and_is_named() {
     let mut world = world(&RATE.replace("interval", "onNoData: Rollback, interval"));
-    let none = || Answer::Failed("its agent has no --prometheus-url".to_owned());
+    let none = || QueryAnswer::Failed("its agent has no --prometheus-url".to_owned());
     world.says("success-rate", Some("m2"), vec![none(), none()]);
     world.pass(90);
     assert_eq!((world.reason(), world.phase()), ("GateInconclusive", Phase::Holding));

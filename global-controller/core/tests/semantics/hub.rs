@@ -1,6 +1,6 @@
 //! Rule 40: nothing goes forward while the hub's watch is silent, and everything else goes on.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 
 use crate::world::{Spec, World};
 
@@ -22,7 +22,7 @@ fn semantics_40_no_forward_assignment_goes_out_and_reports_are_taken_up() {
     let mut world = World::fleet(2, Spec::selecting("[{setWeight: 100, pause: 60}]"));
     world.tell_to_apply(&["m01", "m02"]);
     world.hub_fresh = false;
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(
         world.decide(),
         ["Warning HubSilent: the hub's watch is silent: nothing goes forward until it is heard again"]

@@ -1,6 +1,6 @@
 //! Rule 35: what becomes of a catch-up with what was accepted before a run that was given up, in troubles of all kinds.
 
-use crds::{ActionKind, Intent, Outcome, Phase, Revision};
+use crds::{ActionKind, Intent, Phase, ReportOutcome, Revision};
 use rollout_core::{MemberStage, Reachability};
 
 use crate::catch_up::rolled_back_after_a_success;
@@ -241,7 +241,7 @@ fn semantics_21_and_35_one_that_was_skipped_gets_what_was_accepted_when_it_has_t
         world.finish();
         assert_eq!(runs(&world, "m02"), None, "it lacks it yet");
         world.agents.get_mut("m02").unwrap().runs = Some(images("v1"));
-        world.answer("m02", Outcome::Observed);
+        world.answer("m02", ReportOutcome::Observed);
         world.finish();
         assert_eq!((runs(&world, "m02"), world.phase()), (Some(images("v2")), Phase::RolledBack), "skipped in {run}");
         assert_eq!(world.summary().status.counts.skipped, 0);
@@ -288,9 +288,9 @@ fn semantics_42_a_restored_store_counts_those_under_way_by_what_they_tell() {
         world.join(member, "prod");
     }
     world.decide();
-    world.all_answer(&["m05", "m06"], Outcome::Observed);
+    world.all_answer(&["m05", "m06"], ReportOutcome::Observed);
     world.decide();
-    world.all_answer(&["m05", "m06"], Outcome::Progressing);
+    world.all_answer(&["m05", "m06"], ReportOutcome::Progressing);
     world.decide();
     world.restore(backup);
     world.upload_all();

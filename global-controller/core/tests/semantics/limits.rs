@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::Outcome;
+use crds::ReportOutcome;
 use rollout_core::MAX_MEMBERS_PER_DECISION;
 
 use crate::world::{Spec, World};
@@ -33,11 +33,11 @@ fn batches(world: &mut World) -> Vec<usize> {
 fn a_decision_changes_at_most_30_members_and_says_that_there_is_more() {
     let mut world = fleet(70);
     assert_eq!(batches(&mut world), [30, 30, 10]);
-    world.all_answer(&world.member_names(), Outcome::Observed);
+    world.all_answer(&world.member_names(), ReportOutcome::Observed);
     let changed: usize = batches(&mut world).iter().sum();
     assert!(changed >= 70, "{changed} changes");
     assert_eq!(world.applied().len(), 70);
-    world.all_answer(&world.member_names(), Outcome::Healthy);
+    world.all_answer(&world.member_names(), ReportOutcome::Healthy);
     assert_eq!(batches(&mut world), [30, 30, 10]);
     assert_eq!(world.reason(), "done");
 }
@@ -55,7 +55,7 @@ fn nothing_is_concluded_while_there_is_more() {
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     world.rest();
     assert_eq!(world.state.header.settled_run, 2);
-    world.all_answer(&world.member_names(), Outcome::Progressing);
+    world.all_answer(&world.member_names(), ReportOutcome::Progressing);
     let first = world.propose();
     assert!(first.more && first.changed_members.len() == MAX_MEMBERS_PER_DECISION);
     assert_eq!(batches(&mut world), [30, 10]);

@@ -1,6 +1,6 @@
 //! The linter finds what it is for: each of its sentences about a state that breaks it.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 use rollout_core::{
     Clock, Decision, DesiredState, Inputs, MemberStage, RolloutState, Stage, TouchState, Weight, lint, lint_assignments,
 };
@@ -141,7 +141,7 @@ fn a_state_in_deletion_has_no_finding_wherever_its_run_stands() {
                 [""; 0]
             );
         }
-        world.answer("m1", Outcome::Withdrawn);
+        world.answer("m1", ReportOutcome::Withdrawn);
         world.decide();
         assert!(world.state.is_spent(), "deleted while waiting for {stop}");
     }
@@ -154,7 +154,7 @@ fn findings_in_orders(edit: impl FnOnce(&mut Spec), damage: impl FnOnce(&mut Wor
         Spec::selecting("[{setWeight: 100}]").with(|spec| spec.max_concurrency = Some("2".to_owned())).with(edit);
     let mut world = World::fleet(4, spec);
     world.decide();
-    world.all_answer(&["m01", "m02", "m03", "m04"], Outcome::Observed);
+    world.all_answer(&["m01", "m02", "m03", "m04"], ReportOutcome::Observed);
     let mut decision = world.propose();
     damage(&mut world, &mut decision);
     lint_assignments(&decision, &world.inputs())

@@ -1,7 +1,7 @@
 //! Rules 1 to 3, 7, 13, 29 and 45 with whole objects as payload. The hub knows which they are and their hash; what they
 //! were before, only the members' agents know, by the name of a snapshot.
 
-use crds::{ActionKind, GateMode, Intent, Outcome, Phase};
+use crds::{ActionKind, GateMode, Intent, Phase, ReportOutcome};
 use rollout_core::{Reachability, preview, validate};
 
 use crate::world::{Spec, World};
@@ -48,17 +48,17 @@ fn semantics_02_objects_are_assigned_by_their_hash_and_it_is_what_reports_must_n
     assert_eq!((observe.intent, observe.workload.is_none()), (Intent::Observe, true));
     let hash = observe.content_hash().unwrap();
     assert!(observe.manifests.as_ref().unwrap().objects.is_empty(), "the store has each payload once");
-    world.answer("m01", Outcome::Observed);
+    world.answer("m01", ReportOutcome::Observed);
     world.decide();
     let apply = &world.assignments["m01"].spec;
     assert_eq!((apply.intent, apply.content_hash(), apply.previous.is_some()), (Intent::Apply, Some(hash), true));
     let seen = world.reports["m01"].workload.as_ref().unwrap().content_hash();
     assert_eq!(apply.expected_hash, Some(seen));
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.reports.get_mut("m01").unwrap().applied_hash = Some("another".to_owned());
     world.decide();
     assert!(!world.state_of("m01").starts_with("Healthy"), "{}", world.state_of("m01"));
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.finish();
     assert_eq!(world.phase(), Phase::Succeeded);
 }
@@ -101,7 +101,7 @@ fn semantics_17_an_agent_that_is_cut_off_goes_back_to_what_it_has_kept() {
 fn semantics_13_objects_that_changed_since_they_were_seen_are_left_alone_and_seen_again() {
     let mut world = fleet(1, &[deployment("v2")]);
     world.decide();
-    world.answer("m01", Outcome::Observed);
+    world.answer("m01", ReportOutcome::Observed);
     world.agents.get_mut("m01").unwrap().objects = "somebody's".to_owned();
     world.finish();
     assert_eq!(world.phase(), Phase::Succeeded);
@@ -116,7 +116,7 @@ fn semantics_13_objects_that_changed_since_they_were_seen_are_left_alone_and_see
 fn semantics_01_forced_conflicts_start_no_run_and_reach_those_on_their_way() {
     let mut world = fleet(1, &[deployment("v2")]);
     world.tell_to_apply(&["m01"]);
-    world.answer_saying("m01", Outcome::Refused, "Deployment shop/checkout: .spec.replicas belongs to 'hpa'");
+    world.answer_saying("m01", ReportOutcome::Refused, "Deployment shop/checkout: .spec.replicas belongs to 'hpa'");
     assert_eq!(world.reason(), "Refused");
     assert!(world.message().contains(".spec.replicas belongs to 'hpa'"), "{}", world.message());
     let forced = |world: &World| world.assignments["m01"].spec.manifests.as_ref().unwrap().force_conflicts;

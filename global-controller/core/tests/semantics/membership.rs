@@ -1,6 +1,6 @@
 //! Rules 24, 35 and 36: members that join, leave, and come back.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 use rollout_core::{MAX_MEMBERS_PER_DECISION, MemberStage};
 
 use crate::world::{Spec, World};
@@ -74,7 +74,7 @@ fn semantics_36_leaving_the_selection_withdraws_and_drops_the_member_from_the_we
     assert_eq!(world.decide(), ["Withdraw m02: run 1 v2 over v1, previous v1"]);
     assert_eq!(world.state.planned(), ["m01", "m04"]);
     assert_eq!(world.decide(), [""; 0], "told once");
-    world.answer("m02", Outcome::Withdrawn);
+    world.answer("m02", ReportOutcome::Withdrawn);
     assert_eq!(world.decide(), [""; 0], "it was touched: it belongs to a rollback until the run ends");
     assert!(world.finish().contains(&"Forget m02".to_owned()));
     assert!(!world.state.members.contains_key("m02") && !world.assignments.contains_key("m02"));
@@ -133,7 +133,7 @@ fn semantics_36_a_member_that_comes_back_waits_for_its_next_turn_and_keeps_its_p
         world.assigned(),
         ["Observe m02: run 1 v2, previous v1", "Observe m03: run 1 v2", "Observe m04: run 1 v2"]
     );
-    world.answer("m02", Outcome::Observed);
+    world.answer("m02", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m02: run 1 v2 over v2, previous v1"]);
 }
 

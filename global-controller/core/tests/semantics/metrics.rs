@@ -1,7 +1,7 @@
 //! Metric gates: what is measured when, and what follows from it.
 
 use crds::{Phase, Verdict};
-use rollout_core::{Answer, MemberStage, Stage, Whom};
+use rollout_core::{MemberStage, QueryAnswer, Stage, Whom};
 
 use crate::validation::wrong;
 use crate::world::measures::{canaries, configured, key, of_thousand, one, silence};
@@ -154,7 +154,7 @@ fn semantics_23_the_last_measurement_is_at_the_end_and_must_pass() {
 #[test]
 fn semantics_23_a_gate_needs_as_many_measurements_as_fit_into_the_pause() {
     let mut world = canaries(60, "{interval: 10}");
-    let away = || vec![Answer::Failed("connection refused".to_owned()); 2];
+    let away = || vec![QueryAnswer::Failed("connection refused".to_owned()); 2];
     for member in ["m1", "m2"] {
         world.says("success-rate", Some(member), away());
     }
@@ -197,7 +197,7 @@ fn semantics_27_nothing_to_measure_holds_and_is_announced_once() {
 #[test]
 fn no_data_rolls_back_where_that_is_asked_for_but_errors_never_do() {
     let mut world = canaries(60, "{interval: 10, onNoData: Rollback}");
-    world.says("success-rate", Some("m1"), vec![Answer::Failed("HTTP 503".to_owned()); 2]);
+    world.says("success-rate", Some("m1"), vec![QueryAnswer::Failed("HTTP 503".to_owned()); 2]);
     world.says("success-rate", Some("m2"), silence());
     world.pass(59);
     assert_eq!(world.reason(), "Pause", "traffic may still come");
@@ -206,7 +206,7 @@ fn no_data_rolls_back_where_that_is_asked_for_but_errors_never_do() {
     assert!(started.contains("onNoData is Rollback, and success-rate: the query finds no requests to"), "{started}");
 
     let mut world = canaries(60, "{interval: 10, onNoData: Rollback}");
-    world.says("success-rate", Some("m1"), vec![Answer::Failed("HTTP 503".to_owned()); 2]);
+    world.says("success-rate", Some("m1"), vec![QueryAnswer::Failed("HTTP 503".to_owned()); 2]);
     world.pass(120);
     assert_eq!(world.reason(), "GateInconclusive");
 }

@@ -1,6 +1,6 @@
 //! Rule 21: members without the workload, when `ifMissing` is `Skip`.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::MemberStage;
 
 use crate::world::{Spec, World, images};
@@ -23,8 +23,8 @@ fn semantics_21_skip_leaves_a_member_out_of_the_weights_and_the_next_in_order_ta
     let mut world = lacking(&["m02"]);
     world.decide();
     assert_eq!(world.state.begun(), ["m01", "m02"]);
-    world.answer("m01", Outcome::Observed);
-    world.answer_saying("m02", Outcome::WorkloadMissing, "Deployment shop/checkout does not exist");
+    world.answer("m01", ReportOutcome::Observed);
+    world.answer_saying("m02", ReportOutcome::WorkloadMissing, "Deployment shop/checkout does not exist");
     assert_eq!(
         world.decide(),
         [

@@ -1,11 +1,11 @@
 //! Rule 18: members whose workload's owner has to delete old pods, as its update strategy is `OnDelete`.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::{ConditionFact, Reachability};
 
 use crate::world::{Spec, World};
 
-const WAITS: Outcome = Outcome::PodDeletionByOwner;
+const WAITS: ReportOutcome = ReportOutcome::PodDeletionByOwner;
 const OLD: &str = "0 of 3 pods updated, 3 available; OnDelete: the others stay until their owner deletes them";
 const STARTING: &str = "1 of 3 pods updated, 2 available; OnDelete: the others stay until their owner deletes them";
 
@@ -28,7 +28,7 @@ fn waiting() -> World {
     let mut world = world(|_| {});
     world.answer_saying("m1", WAITS, OLD);
     for member in ["m2", "m3", "m4"] {
-        world.answer(member, Outcome::Healthy);
+        world.answer(member, ReportOutcome::Healthy);
         world.decide();
     }
     assert_eq!(world.reason(), "PodDeletionByOwner");
@@ -39,15 +39,15 @@ fn waiting() -> World {
 fn semantics_18_a_member_whose_owner_has_to_delete_pods_fails_by_no_deadline_and_stays_in_flux() {
     let mut world = world(|_| {});
     world.answer_saying("m1", WAITS, OLD);
-    world.answer("m2", Outcome::Progressing);
+    world.answer("m2", ReportOutcome::Progressing);
     world.decide();
     assert_eq!(world.reason(), "MemberHealth", "m2 goes on by itself");
     assert_eq!(world.state_of("m1"), format!("PodDeletionByOwner: {OLD}"));
-    world.answer("m2", Outcome::Healthy);
+    world.answer("m2", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m3: run 1 v2 over v1, previous v1"], "m1 keeps its place, and no more");
-    world.all_answer(&["m3"], Outcome::Healthy);
+    world.all_answer(&["m3"], ReportOutcome::Healthy);
     world.decide();
-    world.all_answer(&["m4"], Outcome::Healthy);
+    world.all_answer(&["m4"], ReportOutcome::Healthy);
     let message = format!("1 member waiting for a person: m1 (PodDeletionByOwner: {OLD}); no deadline runs meanwhile");
     assert_eq!(world.decide(), [format!("Warning PodDeletionByOwner: {message}")]);
     assert_eq!((world.phase(), world.message()), (Phase::Holding, message));
@@ -56,7 +56,7 @@ fn semantics_18_a_member_whose_owner_has_to_delete_pods_fails_by_no_deadline_and
     assert_eq!((counts.healthy, counts.in_flux, counts.failed), (3, 1, 0));
     world.advance(86_400);
     assert_eq!(world.decide(), [""; 0]);
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.reason(), "Pause");
 }
@@ -65,7 +65,7 @@ fn semantics_18_a_member_whose_owner_has_to_delete_pods_fails_by_no_deadline_and
 fn semantics_18_when_the_owner_deletes_a_pod_the_deadline_counts_anew() {
     let mut world = waiting();
     world.advance(3_600);
-    world.answer_saying("m1", Outcome::Progressing, STARTING);
+    world.answer_saying("m1", ReportOutcome::Progressing, STARTING);
     assert_eq!(world.assigned(), [""; 0]);
     assert_eq!(world.wake_at, Some(world.now + 30_000));
     world.advance(20);
@@ -73,7 +73,7 @@ fn semantics_18_when_the_owner_deletes_a_pod_the_deadline_counts_anew() {
     world.answer_saying("m1", WAITS, OLD);
     world.decide();
     world.advance(20);
-    world.answer_saying("m1", Outcome::Progressing, STARTING);
+    world.answer_saying("m1", ReportOutcome::Progressing, STARTING);
     world.decide();
     world.now += 29_999;
     assert_eq!(world.decide(), [""; 0]);
@@ -85,7 +85,7 @@ fn semantics_18_when_the_owner_deletes_a_pod_the_deadline_counts_anew() {
 
 #[test]
 fn semantics_18_no_other_answer_takes_the_time_that_the_owner_took() {
-    for outcome in [Outcome::Refused, Outcome::WorkloadMissing] {
+    for outcome in [ReportOutcome::Refused, ReportOutcome::WorkloadMissing] {
         let mut world = waiting();
         world.advance(3_600);
         world.answer("m1", outcome);
@@ -95,7 +95,7 @@ fn semantics_18_no_other_answer_takes_the_time_that_the_owner_took() {
     let mut world = world(|spec| spec.max_failures = Some("1".to_owned()));
     world.answer_saying("m1", WAITS, OLD);
     world.decide();
-    world.answer("m1", Outcome::Reverted);
+    world.answer("m1", ReportOutcome::Reverted);
     assert_eq!(world.assigned()[0], "Return m1: run 1 v1, previous v1", "it has gone back by itself all the same");
 }
 
@@ -129,7 +129,7 @@ fn semantics_18_nothing_counts_against_one_that_falls_silent_in_its_owners_turn(
     world.decide();
     world.advance(60);
     world.decide();
-    world.answer_saying("m1", Outcome::Progressing, STARTING);
+    world.answer_saying("m1", ReportOutcome::Progressing, STARTING);
     world.decide();
     world.advance(29);
     world.decide();
@@ -152,7 +152,7 @@ fn semantics_18_one_that_was_healthy_is_not_sick_while_its_owner_has_to_delete_p
     world.advance(3_600);
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.reason(), "PodDeletionByOwner", "the step does not end without it");
-    world.answer_saying("m1", Outcome::Progressing, STARTING);
+    world.answer_saying("m1", ReportOutcome::Progressing, STARTING);
     world.decide();
     world.advance(59);
     assert_eq!(world.assigned(), [""; 0]);
@@ -188,7 +188,7 @@ fn semantics_35_one_that_joins_after_the_success_waits_for_its_owner_and_the_nex
     world.advance(86_400);
     assert_eq!(world.assigned(), [""; 0]);
     assert_eq!((world.phase(), world.reason()), (Phase::Succeeded, "PodDeletionByOwner"));
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.finish();
     assert_eq!((world.applied().len(), world.reason()), (3, "done"));
 }
@@ -202,9 +202,9 @@ fn semantics_35_one_that_waits_for_its_owner_again_after_the_success_keeps_nobod
     world.join("m03", "prod");
     assert_eq!(world.assigned(), ["Observe m03: run 1 v2"]);
     assert_eq!(world.reason(), "Observation");
-    world.answer("m03", Outcome::Observed);
+    world.answer("m03", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m03: run 1 v2 over v1, previous v1"]);
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.reason(), "done");
     assert!(
@@ -217,7 +217,7 @@ fn semantics_35_one_that_waits_for_its_owner_again_after_the_success_keeps_nobod
 #[test]
 fn semantics_30_a_return_has_its_deadline_also_in_the_owners_turn_and_its_end_says_what_to_do() {
     let mut world = world(|_| {});
-    world.all_answer(&["m1", "m2"], Outcome::Progressing);
+    world.all_answer(&["m1", "m2"], ReportOutcome::Progressing);
     world.decide();
     world.advance(30);
     world.decide();
@@ -235,7 +235,7 @@ fn semantics_30_a_return_has_its_deadline_also_in_the_owners_turn_and_its_end_sa
     assert!(message.contains(&format!("may still run app=shop:v2: {OLD}; repair that there")), "{message}");
     assert_eq!(world.condition("Ready").message, message);
     assert_eq!(world.state_of("m1"), format!("Failed: PodDeletionByOwner: {OLD}"));
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.summary().status.counts.returned, 2, "a late return is taken up");
 }
@@ -248,7 +248,7 @@ fn semantics_30_one_that_waited_for_its_owner_before_the_run_is_back_when_it_doe
         record.previous.as_mut().unwrap().healthy = healthy;
         world.assignments.get_mut(member).unwrap().spec.previous.as_mut().unwrap().healthy = healthy;
     }
-    world.all_answer(&["m1", "m2"], Outcome::Progressing);
+    world.all_answer(&["m1", "m2"], ReportOutcome::Progressing);
     world.decide();
     world.advance(30);
     world.decide();
@@ -263,7 +263,7 @@ fn semantics_30_one_that_waited_for_its_owner_before_the_run_is_back_when_it_doe
 fn semantics_29_with_scope_member_one_that_waits_for_its_owner_is_in_flux_and_another_payload_ends_the_wait() {
     let mut world = world(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
     world.answer_saying("m1", WAITS, OLD);
-    world.answer("m2", Outcome::Progressing);
+    world.answer("m2", ReportOutcome::Progressing);
     world.decide();
     world.advance(30);
     world.decide();

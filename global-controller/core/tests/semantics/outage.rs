@@ -1,7 +1,7 @@
 //! Rules 24, 30, 37 and 38: what nobody could report while controllers or links were away is no failure, and who
 //! leaves rolls nobody back.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::world::{Spec, World};
@@ -32,14 +32,14 @@ fn semantics_37_a_member_that_perhaps_never_got_its_order_has_its_whole_deadline
 #[test]
 fn semantics_38_a_new_leader_holds_nothing_against_a_member_that_fell_due_while_nobody_decided() {
     let mut world = told_to_apply();
-    world.answer("m01", Outcome::Progressing);
+    world.answer("m01", ReportOutcome::Progressing);
     world.decide();
     // No controller decides; the member is heard at once when one does, and its report is on its way.
     world.advance(100);
     world.begin_term();
     world.decide();
     assert_eq!(world.phase(), Phase::Progressing);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.phase(), Phase::Verifying);
 }
@@ -48,7 +48,7 @@ fn semantics_38_a_new_leader_holds_nothing_against_a_member_that_fell_due_while_
 fn semantics_38_a_rollback_that_nobody_followed_does_not_end_as_failed() {
     for seen_as_unknown in [true, false] {
         let mut world = told_to_apply();
-        world.answer("m01", Outcome::Progressing);
+        world.answer("m01", ReportOutcome::Progressing);
         world.advance(30);
         world.decide();
         assert_eq!(world.phase(), Phase::RollingBack);
@@ -77,8 +77,8 @@ fn semantics_24_a_healthy_member_that_leaves_failed_ones_behind_rolls_nobody_bac
     });
     let mut world = World::fleet(4, spec);
     world.tell_to_apply(&["m01", "m02"]);
-    world.answer("m01", Outcome::Healthy);
-    world.answer("m02", Outcome::Progressing);
+    world.answer("m01", ReportOutcome::Healthy);
+    world.answer("m02", ReportOutcome::Progressing);
     world.decide();
     world.advance(30);
     world.decide();
@@ -101,8 +101,8 @@ fn semantics_34_a_deletion_ends_a_rollback_also_of_members_that_are_gone() {
     });
     let mut world = World::fleet(3, spec);
     world.tell_to_apply(&["m01", "m02", "m03"]);
-    world.all_answer(&["m01", "m02"], Outcome::Healthy);
-    world.answer("m03", Outcome::Progressing);
+    world.all_answer(&["m01", "m02"], ReportOutcome::Healthy);
+    world.answer("m03", ReportOutcome::Progressing);
     world.decide();
     world.advance(30);
     world.decide();
@@ -118,7 +118,7 @@ fn semantics_28_after_the_run_a_member_that_stays_unhealthy_is_not_called_ready(
     let mut world = told_to_apply();
     world.finish();
     assert_eq!(world.phase(), Phase::Succeeded);
-    world.answer("m01", Outcome::Progressing);
+    world.answer("m01", ReportOutcome::Progressing);
     for seconds in [0, 61, 600] {
         world.advance(seconds);
         world.decide();

@@ -1,6 +1,6 @@
 //! Rule 17: a member that returns by itself, heard or cut off.
 
-use crds::{OnDeadline, Outcome, Phase};
+use crds::{OnDeadline, Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::world::{Spec, World, images};
@@ -27,7 +27,7 @@ fn on_deadline(world: &World) -> OnDeadline {
 fn semantics_17_a_member_that_has_returned_by_itself_has_failed_at_once_and_its_order_becomes_a_return() {
     let mut world = world("1", None);
     assert_eq!(on_deadline(&world), OnDeadline::Return);
-    world.answer_saying("m1", Outcome::Reverted, "back");
+    world.answer_saying("m1", ReportOutcome::Reverted, "back");
     assert_eq!(
         world.decide(),
         [
@@ -88,7 +88,7 @@ fn semantics_32_with_manual_nobody_returns_by_itself_and_a_changed_mode_reaches_
     assert_eq!((after.on_deadline, after.fence > before.fence), (OnDeadline::Hold, true));
     assert_eq!(world.assigned(), [""; 0]);
     // One that had returned before it heard of that holds the run.
-    world.answer("m1", Outcome::Reverted);
+    world.answer("m1", ReportOutcome::Reverted);
     world.decide();
     assert_eq!(world.reason(), "DeadlinePassed");
 }

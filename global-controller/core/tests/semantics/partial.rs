@@ -1,6 +1,6 @@
 //! Rule 18: members that are healthy, and run old pods because the partition of their `StatefulSet` keeps them.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 
 use crate::world::World;
 
@@ -31,7 +31,7 @@ fn semantics_18_a_run_with_partial_members_succeeds_and_says_so_wherever_it_says
     let status = world.summary().status;
     assert_eq!((status.counts.healthy, status.counts.partial), (2, 1));
     assert_eq!(status.healthy_summary, "2/2 (1 partial)");
-    world.answer_saying("m1", Outcome::Healthy, SAID);
+    world.answer_saying("m1", ReportOutcome::Healthy, SAID);
     world.decide();
     assert_eq!(world.state_of("m1"), format!("Partial: {SAID}"));
 }
@@ -41,7 +41,7 @@ fn semantics_18_a_member_is_partial_until_the_last_old_pod_is_gone() {
     let mut world = world();
     world.finish();
     world.agents.get_mut("m1").unwrap().partial = false;
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.decide();
     let status = world.summary().status;
     assert_eq!((status.counts.partial, status.healthy_summary.as_str()), (0, "2/2"));
@@ -53,7 +53,7 @@ fn semantics_18_a_member_is_partial_until_the_last_old_pod_is_gone() {
 fn semantics_18_one_that_is_no_longer_healthy_is_not_called_partial() {
     let mut world = world();
     world.finish();
-    world.answer("m1", Outcome::Progressing);
+    world.answer("m1", ReportOutcome::Progressing);
     world.decide();
     assert_eq!(world.summary().status.counts.partial, 0);
     assert!(world.state_of("m1").starts_with("Unhealthy"), "{}", world.state_of("m1"));

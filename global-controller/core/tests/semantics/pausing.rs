@@ -1,6 +1,6 @@
 //! Rule 11: what a person's pause stops, and what it does not.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 use rollout_core::{Clock, Stage};
 
 use crate::world::{Spec, World};
@@ -54,15 +54,15 @@ fn semantics_11_a_changed_pause_changes_what_a_stopped_clock_has_left() {
 fn semantics_11_paused_stops_forward_assignments_and_goes_on_taking_reports() {
     let mut world = World::fleet(4, Spec::selecting("[{setWeight: 100, pause: 60}]"));
     world.decide();
-    world.all_answer(&["m01", "m02", "m03", "m04"], Outcome::Observed);
+    world.all_answer(&["m01", "m02", "m03", "m04"], ReportOutcome::Observed);
     assert_eq!(world.decide(), ["Apply m01: run 1 v2 over v1, previous v1"]);
     world.edit(|spec| spec.paused = true);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(world.decide(), ["Normal Paused: paused: no further member is touched"]);
     assert_eq!(world.summary().status.counts.healthy, 1, "the report was taken up");
-    world.answer_saying("m01", Outcome::Progressing, "a pod died");
+    world.answer_saying("m01", ReportOutcome::Progressing, "a pod died");
     assert_eq!(world.decide(), ["Warning MemberUnhealthy: m01 is no longer healthy: Progressing: a pod died"]);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(world.decide(), [""; 0]);
     world.edit(|spec| spec.paused = false);
     assert_eq!(world.decide(), ["Normal Resumed: resumed", "Apply m02: run 1 v2 over v1, previous v1"]);
@@ -74,7 +74,7 @@ fn semantics_11_a_clock_does_not_begin_while_paused() {
     world.tell_to_apply(&["m1"]);
     world.edit(|spec| spec.paused = true);
     world.decide();
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     assert_eq!(world.decide(), [""; 0]);
     world.advance(600);
     world.edit(|spec| spec.paused = false);

@@ -1,6 +1,6 @@
 //! Rules 1 to 5: what starts a run, and what merely changes it.
 
-use crds::{Outcome, Revision};
+use crds::{ReportOutcome, Revision};
 use rollout_core::Stage;
 
 use crate::world::{Spec, World, images};
@@ -154,7 +154,7 @@ fn semantics_02_each_assignment_carries_the_revision_and_the_images_that_it_name
 #[test]
 fn semantics_02_health_counts_only_with_the_hash_and_images_that_were_assigned() {
     let mut world = World::of(&["m1"], "[{setWeight: 100, pause: 60}]");
-    for outcome in [Outcome::Observed, Outcome::Healthy] {
+    for outcome in [ReportOutcome::Observed, ReportOutcome::Healthy] {
         world.decide();
         world.answer("m1", outcome);
     }

@@ -1,7 +1,7 @@
 //! The preview of a rollout tells what it would do, before it does anything: the same as it then does.
 
 use crds::{PlanAnswer, PlannedStep, Verdict};
-use rollout_core::{Answer, Reachability, Rehearsal, RehearsalOutcome, preview, rehearsals};
+use rollout_core::{QueryAnswer, Reachability, Rehearsal, RehearsalOutcome, preview, rehearsals};
 
 use crate::world::measures::{canaries, configured, of_thousand, one, silence};
 use crate::world::{Spec, World};
@@ -127,7 +127,7 @@ fn the_queries_of_each_gate_are_told_as_they_are_asked_first() {
 }
 
 /// The end that the pause would have had if Prometheus had said this of m2, and that all is well of the others.
-fn taken(world: &World, said: &[Answer]) -> RehearsalOutcome {
+fn taken(world: &World, said: &[QueryAnswer]) -> RehearsalOutcome {
     only_gate(world).take(world.now - 1_000_000, |ask, before| {
         let ill = ask.key.member.as_deref() == Some("m2");
         let well = if ask.queries.len() == 2 { of_thousand(1000.0) } else { one(0.1) };
@@ -137,7 +137,7 @@ fn taken(world: &World, said: &[Answer]) -> RehearsalOutcome {
 
 #[test]
 fn a_pause_of_the_past_ends_as_a_real_one_does_on_the_same_answers() {
-    let fails = Answer::Failed("no answer in time".to_owned());
+    let fails = QueryAnswer::Failed("no answer in time".to_owned());
     let cases = [
         (of_thousand(1000.0), Verdict::Pass),
         (of_thousand(994.0), Verdict::Fail),

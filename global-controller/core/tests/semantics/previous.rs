@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{Intent, Outcome, Previous, images_hash};
+use crds::{Intent, Previous, ReportOutcome, images_hash};
 use rollout_core::{MemberStage, TouchState};
 
 use crate::world::{World, images};
@@ -11,7 +11,7 @@ use crate::world::{World, images};
 fn applying() -> World {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     world.decide();
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.decide(), ["Apply m1: run 1 v2 over v1, previous v1"]);
     world
 }
@@ -28,7 +28,7 @@ fn semantics_13_an_observation_comes_first_and_is_recorded_as_the_previous_state
     agent.healthy = false;
     assert_eq!(world.assigned(), ["Observe m1: run 1 v2"]);
     assert_eq!(world.assigned(), [""; 0], "nothing is applied before the answer");
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m1: run 1 v2 over v1+proxy=proxy:v7, previous v1+proxy=proxy:v7"]);
     let mut images = images("v1");
     images.insert("proxy".to_owned(), "proxy:v7".to_owned());
@@ -60,9 +60,9 @@ fn semantics_13_an_apply_is_complete() {
 fn semantics_13_an_accepted_or_incomplete_answer_is_no_observation() {
     let mut world = World::of(&["m1"], "[{setWeight: 100}]");
     world.decide();
-    world.answer("m1", Outcome::Accepted);
+    world.answer("m1", ReportOutcome::Accepted);
     assert_eq!(world.decide(), [""; 0]);
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     world.reports.get_mut("m1").unwrap().workload = None;
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.reason(), "Observation");
@@ -75,7 +75,7 @@ fn semantics_13_a_newer_observation_replaces_an_older_one_before_anything_was_to
     world.decide();
     for tag in ["v1", "v1-hotfix"] {
         world.agents.get_mut("m1").unwrap().runs = Some(images(tag));
-        world.answer("m1", Outcome::Observed);
+        world.answer("m1", ReportOutcome::Observed);
         world.decide();
         assert_eq!(previous_images(&world, "m1"), Some(images(tag)));
     }
@@ -87,7 +87,7 @@ fn semantics_13_a_newer_observation_replaces_an_older_one_before_anything_was_to
 fn semantics_13_previous_changed_is_observed_afresh_and_then_applied_over_what_is_there_now() {
     let mut world = applying();
     world.agents.get_mut("m1").unwrap().runs = Some(images("v1-hotfix"));
-    world.answer("m1", Outcome::PreviousChanged);
+    world.answer("m1", ReportOutcome::PreviousChanged);
     assert_eq!(
         world.decide(),
         [
@@ -95,21 +95,21 @@ fn semantics_13_previous_changed_is_observed_afresh_and_then_applied_over_what_i
             "Observe m1: run 1 v2",
         ]
     );
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.decide(), ["Apply m1: run 1 v2 over v1-hotfix, previous v1-hotfix"]);
 }
 
 #[test]
 fn semantics_13_previous_changed_keeps_the_previous_state_of_a_member_that_was_touched_before() {
     let mut world = applying();
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.decide();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(world.tell_to_apply(&["m1"]), ["Apply m1: run 2 v3 over v2, previous v1"]);
     world.agents.get_mut("m1").unwrap().runs = Some(images("v2-hotfix"));
-    world.answer("m1", Outcome::PreviousChanged);
+    world.answer("m1", ReportOutcome::PreviousChanged);
     assert_eq!(world.assigned(), ["Observe m1: run 2 v3, previous v1"]);
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v2-hotfix, previous v1"]);
 }
 
@@ -117,7 +117,7 @@ fn semantics_13_previous_changed_keeps_the_previous_state_of_a_member_that_was_t
 fn semantics_13_superseding_never_overwrites_the_previous_state() {
     let mut world = applying();
     for image in ["v3", "v4", "v5"] {
-        world.answer("m1", Outcome::Progressing);
+        world.answer("m1", ReportOutcome::Progressing);
         world.decide();
         world.edit(|spec| spec.image = Some(image.to_owned()));
         world.tell_to_apply(&["m1"]);
@@ -133,7 +133,7 @@ fn semantics_13_an_unanswered_apply_that_is_superseded_counts_as_touched() {
     assert_eq!(world.assigned(), ["Observe m1: run 2 v3, previous v1"]);
     // It was applied after all, and the answer to the first assignment was lost.
     world.agents.get_mut("m1").unwrap().runs = Some(images("v2"));
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v2, previous v1"]);
 }
 
@@ -142,7 +142,7 @@ fn semantics_13_a_member_that_was_only_observed_takes_the_observation_of_the_nex
     let mut world = World::of(&["m1"], "[{setWeight: 100}]");
     world.edit(|spec| spec.paused = true);
     world.decide();
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     world.decide();
     world.agents.get_mut("m1").unwrap().runs = Some(images("v1-hotfix"));
     world.edit(|spec| {
@@ -159,7 +159,7 @@ fn semantics_13_after_a_success_the_previous_state_is_recorded_afresh() {
     assert_eq!(world.reason(), "done");
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(world.assigned(), ["Observe m1: run 2 v3"]);
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v2, previous v2"]);
 }
 
@@ -167,10 +167,10 @@ fn semantics_13_after_a_success_the_previous_state_is_recorded_afresh() {
 fn semantics_13_a_late_answer_to_an_earlier_assignment_says_nothing() {
     let mut world = World::of(&["m1"], "[{setWeight: 100}]");
     world.decide();
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     let observed = world.reports["m1"].clone();
     world.decide();
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     let healthy = world.reports["m1"].clone();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     world.decide();

@@ -1,7 +1,7 @@
 //! Rules 37 and 38, as far as they are built: without `maxUnreachable` one silent assigned member stops all
 //! further ones, and silence is no failure.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::world::{Spec, World};
@@ -23,7 +23,7 @@ fn semantics_37_a_silent_assigned_member_keeps_every_further_member_from_being_t
         world.decide(),
         ["Warning MemberUnreachable: 1 member unreachable: m01; no further step until heard again"]
     );
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.summary().status.phase, Some(Phase::Holding));
     world.set_reachability("m01", Reachability::Reachable);
@@ -34,14 +34,14 @@ fn semantics_37_a_silent_assigned_member_keeps_every_further_member_from_being_t
 fn semantics_37_the_deadline_of_a_silent_member_is_not_judged() {
     let mut world = two_applying();
     world.silence("m01");
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.wake_at, None);
     world.advance(86_400);
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.reason(), "MemberUnreachable");
     world.set_reachability("m01", Reachability::Reachable);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(
         world.assigned(),
         ["Apply m03: run 1 v2 over v1, previous v1", "Apply m04: run 1 v2 over v1, previous v1"]
@@ -52,12 +52,12 @@ fn semantics_37_the_deadline_of_a_silent_member_is_not_judged() {
 fn semantics_37_a_member_heard_again_after_its_deadline_is_judged_by_its_own_report() {
     for reachable in [Reachability::Unreachable, Reachability::Unknown] {
         for (outcome, assignment) in
-            [(Outcome::Healthy, None), (Outcome::Progressing, Some("Return m01: run 1 v1, previous v1"))]
+            [(ReportOutcome::Healthy, None), (ReportOutcome::Progressing, Some("Return m01: run 1 v1, previous v1"))]
         {
             let mut world = two_applying();
             world.edit(|spec| spec.max_failures = Some("1".to_owned()));
-            world.answer_saying("m01", Outcome::Progressing, "1 of 2 pods");
-            world.answer("m02", Outcome::Healthy);
+            world.answer_saying("m01", ReportOutcome::Progressing, "1 of 2 pods");
+            world.answer("m02", ReportOutcome::Healthy);
             world.set_reachability("m01", reachable);
             world.decide();
             world.advance(86_400);
@@ -82,9 +82,9 @@ fn semantics_37_a_silent_member_is_not_assigned_and_others_of_its_wave_are() {
     let mut world = World::fleet(2, Spec::selecting("[{setWeight: 100, pause: 60}]"));
     world.silence("m01");
     assert_eq!(world.assigned(), ["Observe m01: run 1 v2", "Observe m02: run 1 v2"]);
-    world.answer("m02", Outcome::Observed);
+    world.answer("m02", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m02: run 1 v2 over v1, previous v1"]);
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(world.reason(), "MemberUnreachable", "and the step waits for it");
 }
@@ -93,7 +93,7 @@ fn semantics_37_a_silent_member_is_not_assigned_and_others_of_its_wave_are() {
 fn semantics_37_a_member_that_went_silent_after_its_observation_is_not_told_to_apply() {
     let mut world = World::fleet(2, Spec::selecting("[{setWeight: 100}]"));
     world.decide();
-    world.all_answer(&["m01", "m02"], Outcome::Observed);
+    world.all_answer(&["m01", "m02"], ReportOutcome::Observed);
     world.silence("m01");
     assert_eq!(world.assigned(), ["Apply m02: run 1 v2 over v1, previous v1"]);
 }
@@ -127,7 +127,7 @@ fn semantics_38_a_new_leader_takes_no_step_on_members_that_it_has_not_heard_and_
 fn semantics_38_a_member_that_is_unknown_is_not_told_to_apply() {
     let mut world = World::of(&["m1"], "[{setWeight: 100}]");
     world.decide();
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     world.set_reachability("m1", Reachability::Unknown);
     assert_eq!(world.decide(), [""; 0]);
     assert_eq!(world.reason(), "Heartbeat");

@@ -1,9 +1,9 @@
 //! Decisions fed back: what a record holds, and what becomes of one that was changed. (That every decision of every
 //! other test comes out the same is checked by their world.)
 
-use crds::{Fence, Outcome as Answer};
+use crds::{Fence, ReportOutcome};
 use rollout_core::decide;
-use rollout_core::replay::{InputsDiff, Outcome, RecordedInputs, RecordingGap, Replayer, digest};
+use rollout_core::replay::{InputsDiff, RecordedInputs, RecordingGap, ReplayOutcome, Replayer, digest};
 
 use crate::world::{Spec, World};
 
@@ -14,7 +14,7 @@ fn two(world: &mut World) -> (RecordedInputs, InputsDiff, String) {
     let first = world.propose();
     world.commit(first.clone());
     let fence = world.assignments.values().map(|one| one.spec.fence).max().unwrap_or_default();
-    world.answer("a", Answer::Observed);
+    world.answer("a", ReportOutcome::Observed);
     let mut followed = inputs;
     followed.follow("checkout", &first.commands, fence);
     let diff = followed.until(&world.inputs(), fence);
@@ -24,7 +24,7 @@ fn two(world: &mut World) -> (RecordedInputs, InputsDiff, String) {
 
 fn replayed(replayer: &mut Replayer, recorded: &RecordedInputs) -> String {
     match replayer.next(recorded) {
-        Outcome::Decided { digest, .. } => digest,
+        ReplayOutcome::Decided { digest, .. } => digest,
         other => panic!("{other:?}"),
     }
 }
@@ -58,11 +58,11 @@ fn what_builds_on_a_record_that_is_not_there_is_not_decided() {
     let (base, diff, _) = two(&mut world);
     let diff = RecordedInputs::Difference { inputs: Box::new(diff) };
     let mut replayer = Replayer::default();
-    assert!(matches!(replayer.next(&diff), Outcome::Baseless));
+    assert!(matches!(replayer.next(&diff), ReplayOutcome::Baseless));
     replayed(&mut replayer, &base);
     let gap = RecordedInputs::NotReplayable { why: RecordingGap::TooLarge };
-    assert!(matches!(replayer.next(&gap), Outcome::Unrecorded(RecordingGap::TooLarge)));
-    assert!(matches!(replayer.next(&diff), Outcome::Baseless));
+    assert!(matches!(replayer.next(&gap), ReplayOutcome::Unrecorded(RecordingGap::TooLarge)));
+    assert!(matches!(replayer.next(&diff), ReplayOutcome::Baseless));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_base_tells_how_its_state_differs_from_what_was_decided_before() {
     state.latest.as_mut().unwrap().wave_end = 2;
     let inputs = world.inputs().relevant_to(&state);
     let edited = RecordedInputs::Base { state: Box::new(state), inputs: Box::new(inputs) };
-    let Outcome::Decided { drift, .. } = replayer.next(&edited) else { panic!("it has all it needs") };
+    let ReplayOutcome::Decided { drift, .. } = replayer.next(&edited) else { panic!("it has all it needs") };
     assert_eq!(drift, ["latest.waveEnd: 2, replayed 1"]);
 }
 

@@ -1,6 +1,6 @@
 //! Rules 29, 30, 33 and 34: returns that outlast their run, members that fail and come back, and `scope: Member`.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::{Clock, Reachability, Stage};
 
 use crate::rollback::two_of_three_failed;
@@ -25,7 +25,7 @@ fn semantics_29_with_scope_member_those_in_flux_finish_those_that_fail_return_an
     assert_eq!((world.phase(), world.reason()), (Phase::Progressing, "Finishing"));
     world.obey("m02");
     assert_eq!(world.decide(), [""; 0], "m03 is waited for");
-    world.answer("m03", Outcome::Healthy);
+    world.answer("m03", ReportOutcome::Healthy);
     assert_eq!(
         world.decide(),
         [

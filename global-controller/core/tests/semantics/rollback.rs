@@ -1,6 +1,6 @@
 //! Rules 11, 13, 29, 30, 31 and 40: a rollback, from its cause to its last return.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::{Reachability, Stage};
 
 use crate::world::{Spec, World, images};
@@ -18,8 +18,8 @@ pub fn two_of_three_failed() -> World {
     }
     assert_eq!(world.tell_to_apply(&["m01", "m02", "m03", "m04"]).len(), 3);
     world.silence("m04");
-    world.answer("m01", Outcome::Healthy);
-    world.all_answer(&["m02", "m03"], Outcome::Progressing);
+    world.answer("m01", ReportOutcome::Healthy);
+    world.all_answer(&["m02", "m03"], ReportOutcome::Progressing);
     world.decide();
     world.agents.get_mut("m01").unwrap().healthy = true;
     world.advance(30);

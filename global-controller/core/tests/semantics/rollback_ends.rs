@@ -1,6 +1,6 @@
 //! Rules 30 and 34: how a rollback ends when not everybody comes back, and when the rollout is deleted meanwhile.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::rollback::two_of_three_failed;
@@ -13,7 +13,7 @@ fn semantics_30_an_incomplete_rollback_fails_names_the_members_and_keeps_their_p
     for member in ["m01", "m03"] {
         world.obey(member);
     }
-    world.answer_saying("m02", Outcome::Progressing, "0 of 2 pods");
+    world.answer_saying("m02", ReportOutcome::Progressing, "0 of 2 pods");
     world.decide();
     assert_eq!((world.reason(), world.wake_at), ("Rollback", Some(world.now + 30_000)));
     world.now += 29_999;
@@ -47,7 +47,7 @@ fn semantics_30_an_incomplete_rollback_fails_names_the_members_and_keeps_their_p
 fn semantics_30_a_late_return_is_taken_up() {
     let mut world = two_of_three_failed();
     world.decide();
-    world.all_answer(&["m01", "m03"], Outcome::Healthy);
+    world.all_answer(&["m01", "m03"], ReportOutcome::Healthy);
     world.advance(30);
     world.decide();
     world.obey("m02");
@@ -68,7 +68,7 @@ fn semantics_30_a_member_that_was_not_healthy_before_need_not_be_after() {
         assignment.spec.previous.as_mut().into_iter().for_each(|previous| previous.healthy = false);
     }
     world.decide();
-    world.all_answer(&["m01", "m02", "m03"], Outcome::Progressing);
+    world.all_answer(&["m01", "m02", "m03"], ReportOutcome::Progressing);
     world.decide();
     assert_eq!(world.phase(), Phase::RolledBack);
 }

@@ -1,7 +1,7 @@
 //! The sentences that tell people why a rollout waits, goes back or has ended, with the words of real API servers: each
 //! names the member, the cause and what to do, also to those who come the day after.
 
-use crds::{ActionKind, Outcome};
+use crds::{ActionKind, ReportOutcome};
 use rollout_core::AlertKind;
 
 use crate::world::World;
@@ -13,7 +13,7 @@ const WEBHOOK: &str = "failed to set the images: failed calling webhook \"check.
                        connection refused (500)";
 
 /// Two members, of which m1 was told to run v2 and says this; it has 45 s.
-fn told(outcome: Outcome, message: &str) -> World {
+fn told(outcome: ReportOutcome, message: &str) -> World {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     world.edit(|spec| spec.deadline_seconds = Some(45));
     world.tell_to_apply(&["m1"]);
@@ -24,7 +24,7 @@ fn told(outcome: Outcome, message: &str) -> World {
 
 #[test]
 fn while_a_member_is_not_healthy_the_cause_is_told_and_when_it_goes_back() {
-    let world = told(Outcome::Progressing, QUOTA);
+    let world = told(ReportOutcome::Progressing, QUOTA);
     let until = world.waiting_on().unwrap().until().unwrap();
     assert_eq!(until, world.now + 45_000);
     let at = world.summary().status.waiting_on.unwrap().until.unwrap().0;
@@ -33,7 +33,7 @@ fn while_a_member_is_not_healthy_the_cause_is_told_and_when_it_goes_back() {
 
 #[test]
 fn while_members_go_back_and_the_day_after_the_cause_is_still_told() {
-    let mut world = told(Outcome::Progressing, QUOTA);
+    let mut world = told(ReportOutcome::Progressing, QUOTA);
     world.advance(45);
     world.decide();
     let cause = format!("m1: not healthy within 45 s: {QUOTA}");
@@ -58,7 +58,7 @@ fn the_command_for_the_log_of_a_pod_that_is_gone_is_told_only_as_long_as_the_pod
                  exit code 137 (OOMKilled)";
     let log = format!("{}kubectl logs -n shop web-84cdb798b6-tknrt -c app --previous", crds::LOG_HINT);
     for (end, kept) in [("", ""), ("; it ends: no memory", "; it ends: no memory")] {
-        let mut world = told(Outcome::Progressing, &format!("{crash}{log}{end}"));
+        let mut world = told(ReportOutcome::Progressing, &format!("{crash}{log}{end}"));
         assert!(world.message().contains(&log), "{}", world.message());
         world.advance(45);
         world.rest();
@@ -70,7 +70,7 @@ fn the_command_for_the_log_of_a_pod_that_is_gone_is_told_only_as_long_as_the_pod
 fn the_end_of_a_long_cause_is_kept_in_the_history() {
     let long =
         format!("Internal error occurred: {}: service \"sidecar-injector\" not found", "failed to call ".repeat(60));
-    let mut world = told(Outcome::Progressing, &long);
+    let mut world = told(ReportOutcome::Progressing, &long);
     world.advance(45);
     world.rest();
     let reason = &world.state.history.runs[0].reason;
@@ -80,14 +80,14 @@ fn the_end_of_a_long_cause_is_kept_in_the_history() {
 
 #[test]
 fn of_a_field_that_cannot_change_it_is_told_how_the_object_can_be_made_anew() {
-    let world = told(Outcome::Refused, FIXED);
+    let world = told(ReportOutcome::Refused, FIXED);
     let remedy = "set another payload, or delete the object there, with its pods or data, so that it is made anew";
     assert_eq!(world.message(), format!("m1 refuses the change: {FIXED}; {remedy}"));
 }
 
 #[test]
 fn semantics_44_an_abort_keeps_the_persons_reason_and_the_trouble_that_the_run_was_in() {
-    let mut world = told(Outcome::Refused, FIXED);
+    let mut world = told(ReportOutcome::Refused, FIXED);
     world.act_with(ActionKind::Abort, |spec| spec.why = "a selector can't change".to_owned());
     world.rest();
     let because = format!("aborted by alice (a selector can't change), while m1 refused the change: {FIXED}");
@@ -98,10 +98,10 @@ fn semantics_44_an_abort_keeps_the_persons_reason_and_the_trouble_that_the_run_w
 
 #[test]
 fn semantics_30_what_could_not_be_taken_back_is_named_with_what_it_may_still_run() {
-    let mut world = told(Outcome::Progressing, QUOTA);
+    let mut world = told(ReportOutcome::Progressing, QUOTA);
     world.advance(45);
     world.decide();
-    world.answer_saying("m1", Outcome::Progressing, WEBHOOK);
+    world.answer_saying("m1", ReportOutcome::Progressing, WEBHOOK);
     world.advance(45);
     world.decide();
     world.decide();
@@ -115,7 +115,7 @@ fn semantics_30_what_could_not_be_taken_back_is_named_with_what_it_may_still_run
 
 #[test]
 fn a_run_that_is_over_promises_no_further_measurements() {
-    let mut world = told(Outcome::Progressing, QUOTA);
+    let mut world = told(ReportOutcome::Progressing, QUOTA);
     world.gates = crate::world::measures::configured();
     world.advance(45);
     world.rest();

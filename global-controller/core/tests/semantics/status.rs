@@ -1,6 +1,6 @@
 //! Rule 48 and the status: phases, conditions, counts, and how large it may become.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 use rollout_core::{ConditionFact, MAX_CLUSTERS_IN_STATUS, Reachability};
 
 use crate::world::{START, Spec, World};
@@ -128,7 +128,7 @@ fn semantics_48_an_invalid_object_is_not_accepted_and_its_run_takes_no_step() {
     let mut world = World::of(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     world.tell_to_apply(&["m1"]);
     world.edit(|spec| spec.steps = "[{setWeight: 101}]".to_owned());
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     assert_eq!(
         world.decide(),
         [
@@ -199,19 +199,19 @@ fn healthy_in_flux_and_not_started_add_up_to_the_total() {
     assert_eq!(counts(&world), [5, 0, 0, 0, 5, 0], "before the run as it would be planned");
     world.decide();
     assert_eq!(counts(&world), [5, 0, 0, 0, 5, 0], "an observation assigns nobody");
-    world.all_answer(&["m01", "m02", "m03"], Outcome::Observed);
+    world.all_answer(&["m01", "m02", "m03"], ReportOutcome::Observed);
     world.decide();
     assert_eq!(counts(&world), [5, 2, 0, 2, 3, 0]);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(counts(&world), [5, 3, 1, 2, 2, 0]);
     world.silence("m01");
     world.silence("m05");
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     world.decide();
     assert_eq!(counts(&world), [5, 3, 2, 1, 2, 2], "silence changes nobody's state");
     world.set_reachability("m01", Reachability::Reachable);
-    world.answer("m01", Outcome::Progressing);
+    world.answer("m01", ReportOutcome::Progressing);
     world.decide();
     assert_eq!(counts(&world), [5, 3, 1, 2, 2, 1]);
 }
@@ -223,9 +223,9 @@ fn semantics_45_the_status_names_at_most_50_clusters_and_the_worst_first() {
         Spec::selecting("[{setWeight: 100}]").with(|spec| spec.max_concurrency = Some("100".to_owned())),
     );
     while !world.assigned().is_empty() {}
-    world.all_answer(&world.member_names(), Outcome::Observed);
-    world.answer_saying("m77", Outcome::Refused, "no");
-    world.answer_saying("m78", Outcome::WorkloadMissing, "gone");
+    world.all_answer(&world.member_names(), ReportOutcome::Observed);
+    world.answer_saying("m77", ReportOutcome::Refused, "no");
+    world.answer_saying("m78", ReportOutcome::WorkloadMissing, "gone");
     world.silence("m79");
     world.silence("m80");
     assert_eq!(
@@ -264,7 +264,7 @@ fn semantics_45_no_message_is_longer_than_the_schema_allows() {
     let long = "ü".repeat(4000);
     world.decide();
     for member in &names {
-        world.answer_saying(member, Outcome::WorkloadMissing, &long);
+        world.answer_saying(member, ReportOutcome::WorkloadMissing, &long);
     }
     // Checked in each decision; here only that there was something to cut.
     let [event] = world.decide().try_into().unwrap();

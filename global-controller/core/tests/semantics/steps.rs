@@ -1,6 +1,6 @@
 //! Rules 9 and 10: weights, steps, and what follows the last one.
 
-use crds::Outcome;
+use crds::ReportOutcome;
 
 use crate::world::{Spec, World};
 
@@ -50,11 +50,11 @@ fn semantics_09_without_a_pause_or_with_0_a_step_advances_on_health_alone() {
     for steps in ["[{setWeight: 50}]", "[{setWeight: 50, pause: 0}]"] {
         let mut world = World::of(&["m1", "m2"], steps);
         world.decide();
-        world.answer("m1", Outcome::Observed);
+        world.answer("m1", ReportOutcome::Observed);
         assert_eq!(world.decide(), ["Apply m1: run 1 v2 over v1, previous v1"]);
-        world.answer("m1", Outcome::Progressing);
+        world.answer("m1", ReportOutcome::Progressing);
         assert_eq!(world.decide(), [""; 0], "with {steps}");
-        world.answer("m1", Outcome::Healthy);
+        world.answer("m1", ReportOutcome::Healthy);
         assert_eq!(
             world.decide(),
             [
@@ -73,11 +73,11 @@ fn semantics_09_a_pause_begins_when_the_whole_wave_is_healthy_and_lasts_to_the_m
         &["m1", "m2", "m3"],
     );
     world.tell_to_apply(&["m1", "m2"]);
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     world.advance(100);
     world.decide();
     assert_eq!(world.reason(), "MemberHealth");
-    world.answer("m2", Outcome::Healthy);
+    world.answer("m2", ReportOutcome::Healthy);
     assert_eq!(world.decide(), ["Normal PauseStarted: 2 members healthy: pause of 5 min until 2026-01-01T00:06:40Z"]);
     assert_eq!(world.wake_at, Some(world.now + 300_000));
     world.now += 299_999;
@@ -127,10 +127,10 @@ fn semantics_10_the_soak_ends_in_success_only_while_every_member_is_healthy() {
     world.advance(60);
     world.rest();
     assert_eq!(world.reason(), "Soak");
-    world.answer_saying("m2", Outcome::Progressing, "1 of 2 pods");
+    world.answer_saying("m2", ReportOutcome::Progressing, "1 of 2 pods");
     world.advance(60);
     assert_eq!(world.decide(), ["Warning MemberUnhealthy: m2 is no longer healthy: Progressing: 1 of 2 pods"]);
     assert_eq!(world.reason(), "MemberUnhealthy");
-    world.answer("m2", Outcome::Healthy);
+    world.answer("m2", ReportOutcome::Healthy);
     assert_eq!(world.decide(), ["Normal Succeeded: run 1: 2 members healthy at revision v2"]);
 }

@@ -1,6 +1,6 @@
 //! Rule 39 and deadlines.
 
-use crds::{Outcome, Phase};
+use crds::{Phase, ReportOutcome};
 
 use crate::world::{START, Spec, World};
 
@@ -43,7 +43,7 @@ fn semantics_39_a_decision_that_changes_nothing_is_none() {
 #[test]
 fn semantics_32_manual_a_member_past_its_deadline_holds_the_run_until_it_is_healthy() {
     let mut world = applying(Some(30));
-    world.answer_saying("m1", Outcome::Progressing, "1 of 2 pods");
+    world.answer_saying("m1", ReportOutcome::Progressing, "1 of 2 pods");
     world.decide();
     assert_eq!(world.wake_at, Some(START + 30_000));
     world.now += 29_999;
@@ -57,7 +57,7 @@ fn semantics_32_manual_a_member_past_its_deadline_holds_the_run_until_it_is_heal
     );
     assert_eq!(world.decide(), [""; 0], "announced once");
     assert_eq!((world.summary().status.phase, world.wake_at), (Some(Phase::Holding), None));
-    world.answer("m1", Outcome::Healthy);
+    world.answer("m1", ReportOutcome::Healthy);
     assert_eq!(world.decide(), ["Normal PauseStarted: 1 member healthy: pause of 60 s until 2026-01-01T00:01:30Z"]);
 }
 
@@ -81,7 +81,7 @@ fn semantics_32_manual_a_new_payload_ends_the_hold_of_a_passed_deadline() {
     world.decide();
     world.edit(|spec| spec.image = Some("v3".to_owned()));
     assert_eq!(world.assigned(), ["Observe m1: run 2 v3, previous v1"]);
-    world.answer("m1", Outcome::Observed);
+    world.answer("m1", ReportOutcome::Observed);
     assert_eq!(world.assigned(), ["Apply m1: run 2 v3 over v1, previous v1"]);
     assert_eq!(world.wake_at, Some(world.now + 30_000), "with a deadline of its own");
 }
@@ -96,8 +96,8 @@ fn semantics_32_manual_no_further_member_is_touched_while_one_is_past_its_deadli
     let mut world = World::fleet(3, spec);
     assert_eq!(world.tell_to_apply(&["m01", "m02", "m03"]).len(), 2);
     world.advance(30);
-    world.answer("m02", Outcome::Healthy);
+    world.answer("m02", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), [""; 0]);
-    world.answer("m01", Outcome::Healthy);
+    world.answer("m01", ReportOutcome::Healthy);
     assert_eq!(world.assigned(), ["Apply m03: run 1 v2 over v1, previous v1"]);
 }

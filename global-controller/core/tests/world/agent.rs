@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::{
-    Cause, Fence, Intent, OnDeadline, OnDrift, Outcome, RolloutAssignment, RolloutAssignmentSpec,
+    Cause, Fence, Intent, OnDeadline, OnDrift, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
     RolloutAssignmentStatus, WorkloadObservation, images_hash, short_sha256,
 };
 
@@ -85,10 +85,10 @@ fn wanted(spec: &RolloutAssignmentSpec) -> Images {
 }
 
 /// The images that it has set when it answers this.
-fn set(spec: &RolloutAssignmentSpec, outcome: Outcome) -> Option<Images> {
+fn set(spec: &RolloutAssignmentSpec, outcome: ReportOutcome) -> Option<Images> {
     match outcome {
-        Outcome::Progressing | Outcome::PodDeletionByOwner | Outcome::Healthy => Some(wanted(spec)),
-        Outcome::Reverted => Some(wanted(&RolloutAssignmentSpec { intent: Intent::Return, ..spec.clone() })),
+        ReportOutcome::Progressing | ReportOutcome::PodDeletionByOwner | ReportOutcome::Healthy => Some(wanted(spec)),
+        ReportOutcome::Reverted => Some(wanted(&RolloutAssignmentSpec { intent: Intent::Return, ..spec.clone() })),
         _ => None,
     }
 }
@@ -106,29 +106,29 @@ fn is_bad(images: &Images) -> bool {
 impl World {
     /// The agent gives this answer to its committed assignment, whatever it was told. Progressing, `PodDeletionByOwner`
     /// and Healthy set the assigned images.
-    pub fn answer(&mut self, member: &str, outcome: Outcome) {
+    pub fn answer(&mut self, member: &str, outcome: ReportOutcome) {
         self.answer_saying(member, outcome, "");
     }
 
-    pub fn answer_saying(&mut self, member: &str, outcome: Outcome, message: &str) {
+    pub fn answer_saying(&mut self, member: &str, outcome: ReportOutcome, message: &str) {
         let spec = self.assignments[member].spec.clone();
         let agent = self.agents.get_mut(member).expect("the member has an agent");
         agent.since = agent.since(&spec);
         if let Some(images) = set(&spec, outcome) {
             agent.make(&spec, images, outcome);
-            agent.healthy = !matches!(outcome, Outcome::Progressing | Outcome::PodDeletionByOwner);
+            agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::PodDeletionByOwner);
         }
         let report = agent.report(&spec, outcome, message);
         let mut local = RolloutAssignment::new("checkout", spec);
         local.status = Some(report.clone());
-        agent.assignment = (outcome != Outcome::Withdrawn).then_some(local);
+        agent.assignment = (outcome != ReportOutcome::Withdrawn).then_some(local);
         if let Some(workload) = &report.workload {
             self.names.insert(images_hash(&workload.images), super::render::images_text(&workload.images));
         }
         self.reports.insert(member.to_owned(), report);
     }
 
-    pub fn all_answer(&mut self, members: &[impl AsRef<str>], outcome: Outcome) {
+    pub fn all_answer(&mut self, members: &[impl AsRef<str>], outcome: ReportOutcome) {
         for member in members {
             self.answer(member.as_ref(), outcome);
         }
@@ -138,7 +138,7 @@ impl World {
     /// decision has assigned.
     pub fn tell_to_apply(&mut self, members: &[impl AsRef<str>]) -> Vec<String> {
         self.decide();
-        self.all_answer(members, Outcome::Observed);
+        self.all_answer(members, ReportOutcome::Observed);
         self.assigned()
     }
 
@@ -167,12 +167,12 @@ impl World {
         let spec = assignment.spec.clone();
         let agent = self.agents.get_mut(member).expect("the member has an agent");
         let applied = agent.applied.as_ref().is_some_and(|(fence, _)| *fence == spec.fence);
-        let healthy = agent.outcome(&spec) == Outcome::Healthy;
+        let healthy = agent.outcome(&spec) == ReportOutcome::Healthy;
         if spec.intent == Intent::Apply && spec.on_deadline == OnDeadline::Return && applied && !healthy {
-            let images = set(&spec, Outcome::Reverted).expect("there is a way back");
-            agent.make(&spec, images, Outcome::Reverted);
+            let images = set(&spec, ReportOutcome::Reverted).expect("there is a way back");
+            agent.make(&spec, images, ReportOutcome::Reverted);
             agent.reverted = Some(spec.clone());
-            let report = agent.report(&spec, Outcome::Reverted, "");
+            let report = agent.report(&spec, ReportOutcome::Reverted, "");
             if let Some(local) = agent.assignment.as_mut() {
                 local.status = Some(report);
             }
@@ -195,26 +195,30 @@ impl Agent {
     }
 
     /// An honest answer: what comes of doing as `spec` says.
-    fn outcome(&self, spec: &RolloutAssignmentSpec) -> Outcome {
+    fn outcome(&self, spec: &RolloutAssignmentSpec) -> ReportOutcome {
         let wanted = wanted(spec);
         let (there, begun, expected) = if spec.manifests.is_some() {
             self.objects_seen(spec)
         } else {
             let Some(runs) = &self.runs else {
-                return if spec.intent == Intent::Withdraw { Outcome::Withdrawn } else { Outcome::WorkloadMissing };
+                return if spec.intent == Intent::Withdraw {
+                    ReportOutcome::Withdrawn
+                } else {
+                    ReportOutcome::WorkloadMissing
+                };
             };
             let there = wanted.iter().all(|(container, image)| runs.get(container) == Some(image));
             (there, self.has_set(spec, &wanted), spec.expected_hash.as_ref() == Some(&images_hash(runs)))
         };
         match spec.intent {
-            Intent::Observe => Outcome::Observed,
-            Intent::Withdraw => Outcome::Withdrawn,
-            Intent::Apply | Intent::Return if spec.on_drift == OnDrift::Report && !there => Outcome::Drifted,
-            Intent::Apply if self.has_given_up(spec) => Outcome::Reverted,
-            Intent::Apply if !(begun || there || expected) => Outcome::PreviousChanged,
-            Intent::Apply if self.cursed => Outcome::Progressing,
-            Intent::Apply | Intent::Return if is_bad(&wanted) => Outcome::Progressing,
-            Intent::Apply | Intent::Return => Outcome::Healthy,
+            Intent::Observe => ReportOutcome::Observed,
+            Intent::Withdraw => ReportOutcome::Withdrawn,
+            Intent::Apply | Intent::Return if spec.on_drift == OnDrift::Report && !there => ReportOutcome::Drifted,
+            Intent::Apply if self.has_given_up(spec) => ReportOutcome::Reverted,
+            Intent::Apply if !(begun || there || expected) => ReportOutcome::PreviousChanged,
+            Intent::Apply if self.cursed => ReportOutcome::Progressing,
+            Intent::Apply | Intent::Return if is_bad(&wanted) => ReportOutcome::Progressing,
+            Intent::Apply | Intent::Return => ReportOutcome::Healthy,
         }
     }
 
@@ -234,12 +238,12 @@ impl Agent {
     }
 
     /// Sets the images, or makes the objects what they are to be.
-    fn make(&mut self, spec: &RolloutAssignmentSpec, images: Images, outcome: Outcome) {
+    fn make(&mut self, spec: &RolloutAssignmentSpec, images: Images, outcome: ReportOutcome) {
         let Some(hash) = spec.content_hash().filter(|_| spec.manifests.is_some()) else {
             return self.apply(spec.fence, images);
         };
         let back = match outcome {
-            Outcome::Reverted => spec.previous.as_ref().and_then(|previous| previous.snapshot.clone()),
+            ReportOutcome::Reverted => spec.previous.as_ref().and_then(|previous| previous.snapshot.clone()),
             _ => (spec.intent == Intent::Return).then(|| hash.clone()),
         };
         if let Some(back) = back {
@@ -284,7 +288,12 @@ impl Agent {
         self.runs.get_or_insert_default().extend(images);
     }
 
-    fn report(&mut self, spec: &RolloutAssignmentSpec, outcome: Outcome, message: &str) -> RolloutAssignmentStatus {
+    fn report(
+        &mut self,
+        spec: &RolloutAssignmentSpec,
+        outcome: ReportOutcome,
+        message: &str,
+    ) -> RolloutAssignmentStatus {
         self.sequence += 1;
         let observation = |images: &Images| WorkloadObservation {
             uid: self.uid.clone(),
@@ -306,7 +315,7 @@ impl Agent {
             sequence: self.sequence,
             outcome,
             applied_hash: self.applied.as_ref().filter(|(fence, _)| *fence == spec.fence).map(|(_, hash)| hash.clone()),
-            workload: self.images(spec).as_ref().filter(|_| outcome != Outcome::WorkloadMissing).map(observation),
+            workload: self.images(spec).as_ref().filter(|_| outcome != ReportOutcome::WorkloadMissing).map(observation),
             message: message.to_owned(),
             return_refusal: self.return_refusal.clone(),
             cause: self.cause.clone().map(|message| Cause { message, since: crds::time_from_millis(0) }),

@@ -1,7 +1,7 @@
 //! A hub that is restored from an older backup.
 
 use crds::Places;
-use rollout_core::{HubFacts, HubMember, Millis, Rewound, SpecHash, went_back};
+use rollout_core::{HubFacts, HubMember, Millis, Rewind, SpecHash, went_back};
 
 use super::{Spec, World};
 
@@ -25,7 +25,7 @@ impl Hub {
             spec: (!gone).then(|| spec.clone()),
             let_go: *let_go,
             accepted: *accepted,
-            rewound: rewound.as_ref().map(|(since, told)| Rewound { since: *since, told: told.clone() }),
+            rewound: rewound.as_ref().map(|(since, told)| Rewind { since: *since, told: told.clone() }),
             places: Places::default(),
             member: member.clone(),
         }

@@ -1,7 +1,7 @@
 //! A fake Prometheus: it answers what a test says, and that all is well otherwise.
 
 use crds::GateMode;
-use rollout_core::{Answer, Ask, DefaultRate, GateSettings, Millis, Sample, SampleKey, measurements_due};
+use rollout_core::{Ask, DefaultRate, GateSettings, Millis, QueryAnswer, Sample, SampleKey, measurements_due};
 
 use super::World;
 
@@ -48,12 +48,12 @@ pub fn background(metric: &str, member: Option<&str>) -> SampleKey {
 }
 
 /// The answers when so many requests of a thousand succeed.
-pub fn of_thousand(good: f64) -> Vec<Answer> {
-    vec![Answer::Values(vec![good]), Answer::Values(vec![1000.0])]
+pub fn of_thousand(good: f64) -> Vec<QueryAnswer> {
+    vec![QueryAnswer::Values(vec![good]), QueryAnswer::Values(vec![1000.0])]
 }
 
-pub fn one(value: f64) -> Vec<Answer> {
-    vec![Answer::Values(vec![value])]
+pub fn one(value: f64) -> Vec<QueryAnswer> {
+    vec![QueryAnswer::Values(vec![value])]
 }
 
 /// Requests to a member, spread evenly.
@@ -65,13 +65,13 @@ pub struct Traffic {
 }
 
 /// Nothing was asked of members: there is no series at all.
-pub fn silence() -> Vec<Answer> {
-    vec![Answer::Values(vec![]), Answer::Values(vec![])]
+pub fn silence() -> Vec<QueryAnswer> {
+    vec![QueryAnswer::Values(vec![]), QueryAnswer::Values(vec![])]
 }
 
 impl World {
     /// From now on Prometheus says this of a series.
-    pub fn says(&mut self, metric: &str, member: Option<&str>, answers: Vec<Answer>) {
+    pub fn says(&mut self, metric: &str, member: Option<&str>, answers: Vec<QueryAnswer>) {
         self.said.insert(key(metric, member), answers);
     }
 
@@ -85,21 +85,21 @@ impl World {
 
     /// The count that the queries of the configuration find where members have traffic: exactly what is in their
     /// window.
-    fn counted(&self, query: &str, at: Millis) -> Option<Answer> {
+    fn counted(&self, query: &str, at: Millis) -> Option<QueryAnswer> {
         let (what, rest) = query.split_once("{cluster=\"")?;
         let (member, window) = rest.split_once("\"}[")?;
         let window: Millis = window.strip_suffix("s]")?.parse().ok()?;
         if self.traffic.is_empty() {
             return None;
         }
-        let Some(traffic) = self.traffic.get(member) else { return Some(Answer::Values(vec![])) };
+        let Some(traffic) = self.traffic.get(member) else { return Some(QueryAnswer::Values(vec![])) };
         let ends = traffic.iter().skip(1).map(|next| next.from).chain([at]);
         let of = |(one, end): (&Traffic, Millis)| {
             let millis = (end.min(at) - one.from.max(at - window * 1000)).max(0);
             let part = if what == "good" { 1.0 - one.failing } else { 1.0 };
             f64::from(u32::try_from(millis).expect("a short window")) / 1000.0 * one.per_second * part
         };
-        Some(Answer::Values(vec![traffic.iter().zip(ends).map(of).sum()]))
+        Some(QueryAnswer::Values(vec![traffic.iter().zip(ends).map(of).sum()]))
     }
 
     pub fn due(&self) -> rollout_core::DueMeasurements {

@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, Fence, GateMode, RolloutAssignment, RolloutAssignmentStatus};
 use rollout_core::{
-    ActionFacts, Alert, AlertKind, Answer, Claims, Command, ConditionFact, Decision, DesiredState, GateSettings,
-    HeardAlerts, Inputs, Map, MemberFacts, Millis, Problem, Reachability, Rollout, RolloutState, SampleKey, Samples,
+    ActionFacts, Alert, AlertKind, Claims, Command, ConditionFact, Decision, DesiredState, GateSettings, HeardAlerts,
+    Inputs, Map, MemberFacts, Millis, Problem, QueryAnswer, Reachability, Rollout, RolloutState, SampleKey, Samples,
     Summary, WaitingOn, alerts, decide, summarize, waiting_on,
 };
 
@@ -52,7 +52,7 @@ pub struct World {
     /// The alerts that Alertmanagers have told of.
     pub heard: HeardAlerts,
     /// The answers of Prometheus about each series; about series without an entry it says that all is well.
-    pub said: BTreeMap<SampleKey, Vec<Answer>>,
+    pub said: BTreeMap<SampleKey, Vec<QueryAnswer>>,
     /// Requests to members that have any, from when on.
     pub traffic: BTreeMap<String, Vec<measures::Traffic>>,
     pub hub_fresh: bool,

@@ -2,7 +2,7 @@
 //! these records, and by one who remembers what the decision before has found out.
 
 use crds::Fence;
-use rollout_core::replay::{Outcome, RecordedInputs, Replayer, differences, digest};
+use rollout_core::replay::{RecordedInputs, ReplayOutcome, Replayer, differences, digest};
 use rollout_core::{Decider, Decision, Inputs, News, RolloutState, decide};
 
 use super::World;
@@ -72,7 +72,7 @@ impl World {
         let text = serde_json::to_string(&recorded).expect("a record is JSON");
         let recorded = serde_json::from_str(&text).expect("a record can be read");
         match self.replays.replayer.next(&recorded) {
-            Outcome::Decided { decision: again, digest: found, drift } => {
+            ReplayOutcome::Decided { decision: again, digest: found, drift } => {
                 assert_eq!(drift, [""; 0], "the state is not what the decision before has left");
                 assert_eq!(*again, *decision, "decided again, it came out different");
                 assert_eq!(found, digest(&self.state, decision));

@@ -26,7 +26,7 @@ impl Process {
         Ok(Self { child })
     }
 
-    /// Its id.
+    /// The process's id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }

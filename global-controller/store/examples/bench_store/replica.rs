@@ -25,9 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The configuration of a replica.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Spec {
-    /// Its id.
+    /// The replica's id.
     pub id: String,
-    /// Its own folder.
+    /// The replica's own folder.
     pub folder: PathBuf,
     /// The folder of its certificate.
     pub credentials: PathBuf,
@@ -68,7 +68,7 @@ impl Spec {
 
 /// A replica in this process.
 pub struct Running {
-    /// Its handle.
+    /// The replica's handle.
     pub store: Store,
     shutdown: CancellationToken,
     serving: JoinHandle<()>,

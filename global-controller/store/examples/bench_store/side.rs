@@ -24,7 +24,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Its name in the results.
+    /// The mode's name in the results.
     pub fn name(self) -> &'static str {
         match self {
             Self::InProcess => "in-process",

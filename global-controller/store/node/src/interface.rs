@@ -9,7 +9,7 @@ use crate::membership::change::{MembershipChange, MembershipOutcome};
 use crate::message::{PeerMessage, SnapshotMessage};
 use crate::proposals::ProposalOutcome;
 use crate::table::{SnapshotMeta, Table};
-use crate::txn::{Changes, Fence, Txn};
+use crate::txn::{Changes, TermFence, Txn};
 
 /// An event outside of the node, given to [`crate::Node::step`].
 #[derive(Debug)]
@@ -65,7 +65,7 @@ pub struct ReplicaView {
     /// The current term.
     pub term: u64,
     /// This replica's fence: it leads, and has applied everything committed before its term.
-    pub fence: Option<Fence>,
+    pub fence: Option<TermFence>,
 }
 
 /// Work that a step leaves to the outside. All of it may be done at once and in any order, except that batches are

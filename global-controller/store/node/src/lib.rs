@@ -44,8 +44,8 @@ pub use repair::Repair;
 pub use replay::replay;
 pub use table::{AppliedState, Command, CommandOutcome, Position, SharedTable, SnapshotMeta, Table};
 pub use txn::{
-    Change, Changes, Error as TxnError, Fence, KeyValue, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, Txn,
-    TxnOutcome, Versioned, When,
+    Changes, Error as TxnError, KeyChange, KeyValue, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, TermFence, Txn,
+    TxnOutcome, VersionedValue, When,
 };
 
 /// Names one proposal or read of one process; chosen by the shell, never sent to another replica.

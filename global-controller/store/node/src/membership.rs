@@ -24,7 +24,7 @@ pub const MAX_URL_BYTES: usize = 1024;
 /// Name, address and incarnation of a replica; its number stands beside it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaInfo {
-    /// Its id, also the common name of its certificate.
+    /// The replica's id, also the common name of its certificate.
     pub name: String,
     /// Address of its listener.
     pub url: String,

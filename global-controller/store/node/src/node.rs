@@ -16,7 +16,7 @@ use crate::reads::Reads;
 use crate::repair::RepairProgress;
 use crate::snapshots::SnapshotSchedule;
 use crate::table::{AppliedState, SnapshotMeta, Table};
-use crate::txn::Fence;
+use crate::txn::TermFence;
 
 /// Ticks between two looks for a member that no snapshot knows: not each tick, as writing one may keep failing.
 const SNAPSHOT_RETRY_TICKS: u64 = 10;
@@ -309,7 +309,7 @@ impl<S: AppliedState> Node<S> {
         ReplicaView {
             leader: (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id),
             term: raft.term,
-            fence: caught_up.then_some(Fence(raft.term)),
+            fence: caught_up.then_some(TermFence(raft.term)),
         }
     }
 }

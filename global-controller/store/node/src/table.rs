@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use bytes::Bytes;
 
 use crate::membership::Membership;
-use crate::txn::{Change, Changes, KeyValue, Op, Txn, TxnOutcome, Versioned, When};
+use crate::txn::{Changes, KeyChange, KeyValue, Op, Txn, TxnOutcome, VersionedValue, When};
 
 /// A place in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +60,7 @@ pub trait AppliedState {
 /// Keys, values and revisions in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    keys: BTreeMap<Arc<str>, Versioned>,
+    keys: BTreeMap<Arc<str>, VersionedValue>,
     revision: u64,
     epoch: u64,
     applied: Position,
@@ -82,7 +82,7 @@ impl Table {
     /// Adds a key of a snapshot.
     pub fn load(&mut self, item: KeyValue) {
         let KeyValue { key, value, revision } = item;
-        self.keys.insert(key.into(), Versioned { value, revision });
+        self.keys.insert(key.into(), VersionedValue { value, revision });
     }
 
     /// Revision of the last change, 0 in an empty store.
@@ -116,12 +116,12 @@ impl Table {
     }
 
     /// A key's value.
-    pub fn get(&self, key: &str) -> Option<&Versioned> {
+    pub fn get(&self, key: &str) -> Option<&VersionedValue> {
         self.keys.get(key)
     }
 
     /// All keys in order.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &Versioned)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &VersionedValue)> {
         self.keys.iter().map(|(key, value)| (key.as_ref(), value))
     }
 
@@ -176,12 +176,12 @@ impl Table {
                 Op::Put { key, value } => {
                     // A copy of its own: a slice would keep the whole entry, up to 1 MiB, in memory for one value.
                     let value = Bytes::copy_from_slice(value);
-                    self.keys.insert(key.as_str().into(), Versioned { value: value.clone(), revision });
-                    changes.push(Change { key: key.clone(), value: Some(value) });
+                    self.keys.insert(key.as_str().into(), VersionedValue { value: value.clone(), revision });
+                    changes.push(KeyChange { key: key.clone(), value: Some(value) });
                 }
                 Op::Delete { key } => {
                     if self.keys.remove(key.as_str()).is_some() {
-                        changes.push(Change { key: key.clone(), value: None });
+                        changes.push(KeyChange { key: key.clone(), value: None });
                     }
                 }
             }

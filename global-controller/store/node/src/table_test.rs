@@ -1,5 +1,5 @@
 use super::*;
-use crate::txn::Fence;
+use crate::txn::TermFence;
 
 fn put(key: &str, value: &'static str) -> Op {
     Op::Put { key: key.into(), value: Bytes::from_static(value.as_bytes()) }
@@ -21,7 +21,7 @@ impl Run {
 
     fn txn(&mut self, fence: Option<u64>, when: Vec<When>, then: Vec<Op>) -> CommandOutcome {
         self.index += 1;
-        let txn = Txn::new(fence.map(Fence), when, then).unwrap();
+        let txn = Txn::new(fence.map(TermFence), when, then).unwrap();
         let command = Command { position: Position { term: 3, index: self.index }, txn: Some(txn) };
         self.table.apply(&[command]).remove(0)
     }

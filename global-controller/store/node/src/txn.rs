@@ -19,7 +19,7 @@ const ENCODING_VERSION: u8 = 1;
 
 /// The Raft term in which a leader decided; a transaction that names another term than its entry's has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, PartialOrd, Ord, Hash)]
-pub struct Fence(pub u64);
+pub struct TermFence(pub u64);
 
 /// A condition that must hold for a transaction to have an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub enum TxnOutcome {
 
 /// A value with the revision of its last change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Versioned {
+pub struct VersionedValue {
     /// The value.
     pub value: Bytes,
     /// Revision of the key's last change.
@@ -97,7 +97,7 @@ pub struct KeyValue {
 
 /// One key's change in a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
+pub struct KeyChange {
     /// The key.
     pub key: String,
     /// The new value; `None` when the key was deleted.
@@ -109,8 +109,8 @@ pub struct Change {
 pub struct Changes {
     /// The revision.
     pub revision: u64,
-    /// Its changes, in the order of the transaction.
-    pub changes: Vec<Change>,
+    /// The revision's changes, in the order of the transaction.
+    pub changes: Vec<KeyChange>,
 }
 
 /// The reason why a transaction was refused before it was proposed.
@@ -137,21 +137,21 @@ pub enum Error {
 /// A transaction within the limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Txn {
-    fence: Option<Fence>,
+    fence: Option<TermFence>,
     when: Vec<When>,
     then: Vec<Op>,
 }
 
 impl Txn {
     /// Checks the limits.
-    pub fn new(fence: Option<Fence>, when: Vec<When>, then: Vec<Op>) -> Result<Self, Error> {
+    pub fn new(fence: Option<TermFence>, when: Vec<When>, then: Vec<Op>) -> Result<Self, Error> {
         let txn = Self { fence, when, then };
         txn.check()?;
         Ok(txn)
     }
 
     /// The term in which the proposer believes to lead.
-    pub fn fence(&self) -> Option<Fence> {
+    pub fn fence(&self) -> Option<TermFence> {
         self.fence
     }
 
@@ -220,7 +220,7 @@ impl Txn {
         let count = reader.count("operations", MAX_OPERATIONS)?;
         let then = (0..count).map(|_| decode_op(&mut reader)).collect::<Result<Vec<_>, _>>()?;
         reader.finish()?;
-        Self::new(fenced.then_some(Fence(term)), when, then)
+        Self::new(fenced.then_some(TermFence(term)), when, then)
     }
 }
 

@@ -45,7 +45,7 @@ proptest! {
     ) {
         let when = keys.iter().map(|key| When::At { key: key.clone(), revision: key.len() as u64 }).collect();
         let then = keys.iter().map(|key| put(key, &value)).collect();
-        let txn = Txn::new(fence.map(Fence), when, then).unwrap();
+        let txn = Txn::new(fence.map(TermFence), when, then).unwrap();
         prop_assert_eq!(Txn::decode(txn.encode().into()).unwrap(), txn);
     }
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write as _};
 use std::path::{Path, PathBuf};
 
-use store_node::{KeyValue, Position, Table, Versioned};
+use store_node::{KeyValue, Position, Table, VersionedValue};
 
 use super::{Error, Origin, Summary};
 use crate::disk::snapshot::BackupExtras;
@@ -54,7 +54,7 @@ impl Backup {
     }
 
     /// A key's value.
-    pub fn get(&self, key: &str) -> Option<&Versioned> {
+    pub fn get(&self, key: &str) -> Option<&VersionedValue> {
         self.table.get(key)
     }
 

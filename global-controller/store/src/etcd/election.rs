@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, KeyValue, PutOptions, Txn, TxnOp, WatchOptions};
 use serde::{Deserialize, Serialize};
-use store_node::Fence;
+use store_node::TermFence;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::Shared;
+use super::EtcdState;
 use super::failure::Failure;
 use super::lease::Lease;
 use super::reading::{revision, unsigned};
@@ -44,14 +44,14 @@ struct Seat {
 
 /// This replica's candidacy.
 pub(super) struct Election {
-    shared: Arc<Shared>,
+    shared: Arc<EtcdState>,
     own: Candidate,
     duration: Duration,
     lease: Option<Lease>,
 }
 
 impl Election {
-    pub(super) fn new(shared: Arc<Shared>, config: &EtcdConfig) -> Self {
+    pub(super) fn new(shared: Arc<EtcdState>, config: &EtcdConfig) -> Self {
         let own = Candidate { id: config.id.clone(), url: config.url.clone() };
         Self { shared, own, duration: config.lease, lease: None }
     }
@@ -149,7 +149,7 @@ impl Election {
         let trusted = Instant::now() < lease.trusted_until();
         if trusted {
             let (leader, url) = (Some(self.own.id.clone()), Some(self.own.url.clone()));
-            self.show(Leadership { leader, url, term: seat.term, fence: Some(Fence(seat.term)) });
+            self.show(Leadership { leader, url, term: seat.term, fence: Some(TermFence(seat.term)) });
             sleep_until(lease.renew_at()).await;
         } else {
             self.show_nobody();

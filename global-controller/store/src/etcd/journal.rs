@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use store_node::{Fence, MAX_OPERATIONS, Op, TxnOutcome};
+use store_node::{MAX_OPERATIONS, Op, TermFence, TxnOutcome};
 use tokio::time::sleep;
 
-use super::{Shared, reading};
+use super::{EtcdState, reading};
 use crate::handle::{MAX_PAGE, ReadError, WriteError};
 use crate::journal::{
     Book, JournalEnd, JournalLimits, JournalPage, Lifetime, PassedLimit, RECORDS, RecordKey, end_key, note_end, page_of,
@@ -20,7 +20,7 @@ const HOUR_MILLIS: u64 = 60 * 60 * 1000;
 
 /// The newest records of a book.
 pub(super) async fn read(
-    shared: &Shared,
+    shared: &EtcdState,
     book: Book<'_>,
     before: Option<(u64, &str)>,
     limit: usize,
@@ -37,7 +37,7 @@ pub(super) async fn read(
 }
 
 /// Deletes the oldest records while this replica leads, until the store is closed.
-pub(super) async fn look_after(shared: Arc<Shared>, limits: JournalLimits, pause: Duration) {
+pub(super) async fn look_after(shared: Arc<EtcdState>, limits: JournalLimits, pause: Duration) {
     loop {
         tokio::select! {
             () = shared.closed.cancelled() => return,
@@ -60,8 +60,8 @@ enum Error {
     Encode(#[from] serde_json::Error),
 }
 
-impl Shared {
-    async fn let_go(&self, limits: JournalLimits, fence: Fence) -> Result<(), Error> {
+impl EtcdState {
+    async fn let_go(&self, limits: JournalLimits, fence: TermFence) -> Result<(), Error> {
         let (mut hours, mut after): (BTreeMap<(Lifetime, u64), u64>, _) = (BTreeMap::new(), None);
         loop {
             let (records, next) = self.records(after).await?;
@@ -91,7 +91,7 @@ impl Shared {
     }
 
     /// Deletes the records of a lifetime up to a time. False when another replica leads.
-    async fn delete(&self, lifetime: Lifetime, until_millis: u64, fence: Fence) -> Result<bool, Error> {
+    async fn delete(&self, lifetime: Lifetime, until_millis: u64, fence: TermFence) -> Result<bool, Error> {
         let is_old = |place: &RecordKey<'_>| place.lifetime() == lifetime && place.at_millis <= until_millis;
         let mut after = None;
         loop {
@@ -112,7 +112,7 @@ impl Shared {
     }
 
     /// True when it was done; false when another replica leads.
-    async fn commit(&self, fence: Fence, then: Vec<Op>) -> Result<bool, Error> {
+    async fn commit(&self, fence: TermFence, then: Vec<Op>) -> Result<bool, Error> {
         Ok(matches!(self.txn(Some(fence), Vec::new(), then).await?, TxnOutcome::Committed { .. }))
     }
 

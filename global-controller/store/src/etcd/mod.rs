@@ -16,7 +16,7 @@ mod watching;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use store_node::{Fence, Op, Txn, TxnOutcome, Versioned, When};
+use store_node::{Op, TermFence, Txn, TxnOutcome, VersionedValue, When};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -42,7 +42,7 @@ const LAST_ATTEMPT: Duration = Duration::from_secs(1);
 const READ_ATTEMPT: Duration = Duration::from_millis(1500);
 
 /// The state that the handles and their tasks share.
-struct Shared {
+struct EtcdState {
     connection: Connection,
     keys: Keys,
     leadership: watch::Sender<Leadership>,
@@ -59,7 +59,7 @@ struct Shared {
 /// An etcd. Clones share one connection and one candidacy.
 #[derive(Clone)]
 pub(crate) struct Etcd {
-    shared: Arc<Shared>,
+    shared: Arc<EtcdState>,
     /// Ends the tasks when the last handle is dropped without [`Etcd::close`].
     _guard: Arc<DropGuard>,
 }
@@ -68,7 +68,7 @@ impl Etcd {
     pub(crate) async fn open(config: EtcdConfig) -> Result<Self, OpenError> {
         config.check()?;
         let closed = CancellationToken::new();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(EtcdState {
             connection: Connection::open(&config, closed.clone()).await?,
             keys: Keys::new(&config.full_prefix()),
             leadership: watch::Sender::new(Leadership::default()),
@@ -84,7 +84,7 @@ impl Etcd {
         Ok(Self { shared, _guard: Arc::new(closed.drop_guard()) })
     }
 
-    pub(crate) async fn get(&self, key: &str) -> Result<Option<Versioned>, ReadError> {
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<VersionedValue>, ReadError> {
         let keys = &self.shared.keys;
         self.shared.read(|client| reading::get(client, keys, key)).await
     }
@@ -105,7 +105,7 @@ impl Etcd {
 
     pub(crate) async fn txn(
         &self,
-        fence: Option<Fence>,
+        fence: Option<TermFence>,
         when: Vec<When>,
         then: Vec<Op>,
     ) -> Result<TxnOutcome, WriteError> {
@@ -131,7 +131,7 @@ impl Etcd {
     }
 }
 
-impl Shared {
+impl EtcdState {
     /// Asks until there is an answer or the deadline has passed: reading twice does no harm.
     async fn read<T, F>(&self, ask: impl Fn(etcd_client::KvClient) -> F) -> Result<T, ReadError>
     where
@@ -161,7 +161,7 @@ impl Shared {
         }
     }
 
-    async fn txn(&self, fence: Option<Fence>, when: Vec<When>, then: Vec<Op>) -> Result<TxnOutcome, WriteError> {
+    async fn txn(&self, fence: Option<TermFence>, when: Vec<When>, then: Vec<Op>) -> Result<TxnOutcome, WriteError> {
         let txn = Txn::new(fence, when, then).map_err(|error| WriteError::Invalid { reason: error.to_string() })?;
         let deadline = Instant::now() + WRITE_DEADLINE;
         let _permit = self.permit(deadline).await?;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use etcd_client::{GetOptions, KvClient, ResponseHeader, SortOrder, SortTarget};
-use store_node::{KeyValue, Versioned};
+use store_node::{KeyValue, VersionedValue};
 
 use super::failure::Failure;
 use super::keys::Keys;
@@ -19,11 +19,15 @@ pub(super) fn revision(header: Option<&ResponseHeader>) -> u64 {
 }
 
 /// A key's value and the revision of the answer.
-pub(super) async fn get(mut client: KvClient, keys: &Keys, key: &str) -> Result<(Option<Versioned>, u64), Failure> {
+pub(super) async fn get(
+    mut client: KvClient,
+    keys: &Keys,
+    key: &str,
+) -> Result<(Option<VersionedValue>, u64), Failure> {
     let mut answer = client.get(keys.outer(key), None).await?;
     let found = answer.take_kvs().into_iter().next().map(|found| {
         let revision = unsigned(found.mod_revision());
-        Versioned { value: Bytes::from(found.into_key_value().1), revision }
+        VersionedValue { value: Bytes::from(found.into_key_value().1), revision }
     });
     Ok((found, revision(answer.header())))
 }

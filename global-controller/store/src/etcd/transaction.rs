@@ -1,7 +1,7 @@
 //! Our transactions as etcd's: conditions are compares, and the other branch reads what held instead.
 
 use etcd_client::{Compare, CompareOp, GetOptions, KvClient, Txn as EtcdTxn, TxnOp, TxnOpResponse, TxnResponse};
-use store_node::{Fence, Op, Txn, TxnOutcome, When};
+use store_node::{Op, TermFence, Txn, TxnOutcome, When};
 
 use super::failure::Failure;
 use super::keys::Keys;
@@ -20,7 +20,7 @@ fn request(keys: &Keys, txn: &Txn) -> EtcdTxn {
     let look = |key: &str| TxnOp::get(key, Some(GetOptions::new().with_keys_only()));
     let mut compares = Vec::with_capacity(txn.when().len() + 1);
     let mut otherwise = Vec::with_capacity(txn.when().len() + 1);
-    if let Some(Fence(fence)) = txn.fence() {
+    if let Some(TermFence(fence)) = txn.fence() {
         compares.push(Compare::create_revision(keys.leader(), CompareOp::Equal, existing(fence)));
         otherwise.push(look(keys.leader()));
     }
@@ -58,7 +58,7 @@ fn refusal(txn: &Txn, answer: &TxnResponse) -> TxnOutcome {
         TxnOpResponse::Get(mut got) => got.take_kvs().into_iter().next(),
         _ => None,
     });
-    if let Some(Fence(fence)) = txn.fence() {
+    if let Some(TermFence(fence)) = txn.fence() {
         let leader = found.next().flatten().map(|leader| unsigned(leader.create_revision()));
         if leader != Some(fence) {
             return TxnOutcome::Fenced;

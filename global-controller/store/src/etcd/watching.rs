@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use etcd_client::{Event, EventType, WatchOptions, WatchResponse, WatchStream};
 use futures::stream;
-use store_node::Change;
+use store_node::KeyChange;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::Shared;
+use super::EtcdState;
 use super::failure::Failure;
 use super::reading::{latest, revision, unsigned};
 use crate::watch::{Watch, WatchEvent};
@@ -30,7 +30,7 @@ const UNANSWERED: u32 = 500;
 
 /// A position in the history of the keys under a prefix, and the stream that brings what comes after it.
 struct Follower {
-    shared: Arc<Shared>,
+    shared: Arc<EtcdState>,
     heard: watch::Receiver<u64>,
     prefix: String,
     /// Everything up to it was told.
@@ -44,7 +44,7 @@ struct Follower {
 }
 
 /// A watch of the changes under `prefix` with revisions above `from`.
-pub(super) fn start(shared: &Arc<Shared>, prefix: &str, from: u64) -> Watch {
+pub(super) fn start(shared: &Arc<EtcdState>, prefix: &str, from: u64) -> Watch {
     let follower = Follower {
         shared: Arc::clone(shared),
         heard: shared.heard.subscribe(),
@@ -163,7 +163,7 @@ impl Follower {
             let revision = unsigned(found.mod_revision());
             let Some(key) = self.shared.keys.inner(found.key()) else { continue };
             let value = (kind == EventType::Put).then(|| bytes::Bytes::copy_from_slice(found.value()));
-            let change = Change { key, value };
+            let change = KeyChange { key, value };
             match self.waiting.back_mut() {
                 Some(WatchEvent::Changes { revision: last, changes }) if *last == revision => changes.push(change),
                 // Told before the last stream ended.

@@ -7,13 +7,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use store_node::{Fence, KeyValue, MAX_OPERATIONS, Op, Role, SharedTable, Table, TxnOutcome, When};
+use store_node::{KeyValue, MAX_OPERATIONS, Op, Role, SharedTable, Table, TermFence, TxnOutcome, When};
 use tokio::time::Instant;
 
 use super::files::{IndexError, KeepError};
 use super::page::{all_pages, end_key, note_end};
 use super::{JournalEnd, LISTINGS, Lifetime, PassedLimit, RECORDS, RecordKey, file};
-use crate::handle::{MAX_PAGE, READ_DEADLINE, Shared, WriteError};
+use crate::handle::{MAX_PAGE, READ_DEADLINE, ReplicaState, WriteError};
 use crate::transport::hello::describe;
 use crate::transport::journal as peers;
 
@@ -91,7 +91,7 @@ impl From<IndexError> for Error {
 }
 
 pub(crate) struct Keeper {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ReplicaState>,
 }
 
 impl Keeper {
@@ -179,7 +179,12 @@ impl Keeper {
     }
 
     /// Takes out of the table what the newest file has, once a majority holds that, and then makes the next one.
-    async fn seal(&self, lifetime: Lifetime, listed: &BTreeMap<String, Listing>, fence: Fence) -> Result<(), Error> {
+    async fn seal(
+        &self,
+        lifetime: Lifetime,
+        listed: &BTreeMap<String, Listing>,
+        fence: TermFence,
+    ) -> Result<(), Error> {
         // What is written while the table is read, page by page, belongs to the next file.
         let upto = self.shared.table.read().revision();
         let mut open = self.records(lifetime, upto);
@@ -229,7 +234,7 @@ impl Keeper {
         holders >= needed
     }
 
-    async fn take_out(&self, records: Vec<KeyValue>, fence: Fence) -> Result<(), Error> {
+    async fn take_out(&self, records: Vec<KeyValue>, fence: TermFence) -> Result<(), Error> {
         // A record counts twice: with its condition and its removal.
         for some in records.chunks(MAX_OPERATIONS / 2) {
             let when = some.iter().map(|record| When::At { key: record.key.clone(), revision: record.revision });
@@ -242,7 +247,7 @@ impl Keeper {
     }
 
     /// Lets the oldest records go that are too old, or too many: details before what is told of the past.
-    async fn let_go(&self, listed: &BTreeMap<String, Listing>, fence: Fence) -> Result<(), Error> {
+    async fn let_go(&self, listed: &BTreeMap<String, Listing>, fence: TermFence) -> Result<(), Error> {
         let limits = self.shared.config.config.journal;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut bytes: u64 = listed.values().map(|listing| listing.bytes).sum();
@@ -276,14 +281,14 @@ impl Keeper {
     }
 
     /// Notes where the records of a lifetime end. It comes before their removal, so that none is ever gone unsaid.
-    async fn end(&self, lifetime: Lifetime, end: JournalEnd, fence: Fence) -> Result<(), Error> {
+    async fn end(&self, lifetime: Lifetime, end: JournalEnd, fence: TermFence) -> Result<(), Error> {
         let there = self.shared.table.read().get(&end_key(lifetime)).cloned();
         let Some(note) = note_end(lifetime, there.as_ref(), end)? else { return Ok(()) };
         self.write(fence, vec![note], Vec::new()).await.map(drop)
     }
 
     /// True when it was written. Otherwise another replica leads, or something changed: the next turn looks again.
-    async fn write(&self, fence: Fence, then: Vec<Op>, when: Vec<When>) -> Result<bool, Error> {
+    async fn write(&self, fence: TermFence, then: Vec<Op>, when: Vec<When>) -> Result<bool, Error> {
         Ok(matches!(self.shared.txn(Some(fence), when, then).await?, TxnOutcome::Committed { .. }))
     }
 }

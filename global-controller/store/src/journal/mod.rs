@@ -90,7 +90,7 @@ impl JournalLimits {
 pub struct Book<'a> {
     /// The time for which its records are kept.
     pub lifetime: Lifetime,
-    /// Its name; may have slashes.
+    /// The book's name; may have slashes.
     pub name: &'a str,
 }
 
@@ -118,11 +118,11 @@ impl Book<'_> {
 /// A record as it is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JournalRecord {
-    /// Its time in milliseconds since 1970.
+    /// The record's time in milliseconds since 1970.
     pub at_millis: u64,
-    /// Its name.
+    /// The record's name.
     pub name: String,
-    /// Its value.
+    /// The record's value.
     pub value: Bytes,
 }
 

@@ -1,11 +1,11 @@
 //! Reading a book: its records in the table, and those in sealed files.
 
 use bytes::Bytes;
-use store_node::{KeyValue, Op, Versioned};
+use store_node::{KeyValue, Op, VersionedValue};
 
 use super::files::{FoundRecords, IndexError};
 use super::{Book, ENDS, JournalEnd, JournalPage, JournalRecord, Lifetime, listed};
-use crate::handle::{MAX_PAGE, Shared};
+use crate::handle::{MAX_PAGE, ReplicaState};
 
 /// The key of the note about what was let go.
 pub(crate) fn end_key(lifetime: Lifetime) -> String {
@@ -16,7 +16,7 @@ pub(crate) fn end_key(lifetime: Lifetime) -> String {
 /// come late that was too old at once.
 pub(crate) fn note_end(
     lifetime: Lifetime,
-    there: Option<&Versioned>,
+    there: Option<&VersionedValue>,
     end: JournalEnd,
 ) -> Result<Option<Op>, serde_json::Error> {
     let there = there.and_then(|there| serde_json::from_slice::<JournalEnd>(&there.value).ok());
@@ -28,7 +28,7 @@ pub(crate) fn note_end(
 
 /// The newest records of a book, from the state as this replica has it.
 pub(crate) fn read(
-    shared: &Shared,
+    shared: &ReplicaState,
     book: Book<'_>,
     before: Option<(u64, &str)>,
     limit: usize,
@@ -51,7 +51,7 @@ pub(crate) fn read(
     Ok(page_of(found, limit, missing_files, end))
 }
 
-fn in_table(shared: &Shared, book: Book<'_>, before: Option<(u64, &str)>) -> FoundRecords {
+fn in_table(shared: &ReplicaState, book: Book<'_>, before: Option<(u64, &str)>) -> FoundRecords {
     // Page by page, so that nobody waits long for the table.
     let items = all_pages(&book.prefix(), |prefix, after| shared.table.read().page(prefix, after, MAX_PAGE));
     book.records(items, before)

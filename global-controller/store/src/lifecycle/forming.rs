@@ -14,7 +14,7 @@ use super::{Rounds, enter_store, joining, recovery, start_later};
 use crate::config::OpenError;
 use crate::disk::identity::{BackupMark, Formation, Identity};
 use crate::disk::recover;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 use crate::restore;
 use crate::roster::Roster;
@@ -32,7 +32,7 @@ enum Entrance {
 }
 
 /// Asks until the store is formed, and starts the replica then.
-pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
+pub(crate) async fn run(shared: Arc<ReplicaState>, commands: Receiver<Command>) {
     let mut rounds = Rounds::every(ROUND_PAUSE);
     let entrance = loop {
         match ask_all(&shared).await {
@@ -44,7 +44,7 @@ pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
             return;
         }
     };
-    let enter = move |shared: &Shared| match entrance {
+    let enter = move |shared: &ReplicaState| match entrance {
         Entrance::Form(formation) => {
             tracing::info!(members = ?formation.members, "the store is formed");
             form(shared, formation)
@@ -55,7 +55,7 @@ pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
 }
 
 /// Writes the beginning of a new store, which is the same on all its replicas.
-pub(super) fn form(shared: &Shared, formation: Formation) -> Result<(), OpenError> {
+pub(super) fn form(shared: &ReplicaState, formation: Formation) -> Result<(), OpenError> {
     let restored = formation.restored.clone();
     enter_store(shared, formation, shared.number(), |formed| {
         let path = shared.layout.root().to_owned();
@@ -69,7 +69,7 @@ pub(super) fn form(shared: &Shared, formation: Formation) -> Result<(), OpenErro
 }
 
 /// One round of questions: the way into the store, or everything that is missing for it.
-async fn ask_all(shared: &Shared) -> Result<Entrance, String> {
+async fn ask_all(shared: &ReplicaState) -> Result<Entrance, String> {
     let identity = shared.identity();
     let mut members: BTreeMap<String, u64> = [(identity.id.clone(), identity.incarnation)].into();
     let mut restored = identity.restored.clone();
@@ -119,7 +119,12 @@ fn begin_with(own: Option<&BackupMark>, hello: &Hello) -> Result<Option<BackupMa
 }
 
 /// Takes over the formation that another replica has written down, if this replica is part of it.
-fn adopt(shared: &Shared, from: &str, formation: Formation, roster: Option<&Roster>) -> Result<Formation, String> {
+fn adopt(
+    shared: &ReplicaState,
+    from: &str,
+    formation: Formation,
+    roster: Option<&Roster>,
+) -> Result<Formation, String> {
     let identity = shared.identity();
     if let Some(own) = &identity.restored
         && formation.restored.as_ref().is_none_or(|theirs| theirs.checksum != own.checksum)

@@ -9,7 +9,7 @@ use super::{Rounds, enter_store, recovery, start_later};
 use crate::config::{OpenError, ReplicaConfig};
 use crate::disk::identity::Formation;
 use crate::disk::recover;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 use crate::roster::Roster;
 use crate::transport::hello;
@@ -19,7 +19,7 @@ use crate::transport::hello;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Asks until a member knows this replica, and starts it then, from nothing.
-pub(crate) async fn run(shared: Arc<Shared>, commands: Receiver<Command>) {
+pub(crate) async fn run(shared: Arc<ReplicaState>, commands: Receiver<Command>) {
     let mut rounds = Rounds::every(ROUND_PAUSE);
     let (formation, roster) = loop {
         match ask_all(&shared).await {
@@ -45,7 +45,7 @@ fn explain(own: &ReplicaConfig, reason: &str) {
 }
 
 /// Writes the beginning of a replica that joins a store: it knows of no vote, and gets everything else from a leader.
-pub(super) fn join(shared: &Shared, formation: Formation, roster: Roster, number: u64) -> Result<(), OpenError> {
+pub(super) fn join(shared: &ReplicaState, formation: Formation, roster: Roster, number: u64) -> Result<(), OpenError> {
     tracing::info!(members = ?roster.members, "this replica was added to the store");
     enter_store(shared, formation, number, |joined| {
         let path = shared.layout.root().to_owned();
@@ -58,7 +58,7 @@ pub(super) fn join(shared: &Shared, formation: Formation, roster: Roster, number
 }
 
 /// One round of questions: the store's formation and members once one of these knows this replica, or what each said.
-async fn ask_all(shared: &Shared) -> Result<(Formation, Roster), String> {
+async fn ask_all(shared: &ReplicaState) -> Result<(Formation, Roster), String> {
     let identity = shared.identity();
     let mut reasons = Vec::new();
     for peer in shared.config.others() {

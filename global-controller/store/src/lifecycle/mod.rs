@@ -24,7 +24,7 @@ use crate::config::{Bootstrap, CheckedConfig, Config, OpenError, Tuning};
 use crate::disk::Layout;
 use crate::disk::identity::{self, Formation, Identity};
 use crate::disk::{recover, swap};
-use crate::handle::{OPERATIONS, Shared};
+use crate::handle::{OPERATIONS, ReplicaState};
 use crate::history::History;
 use crate::inbox::{Command, INBOX};
 use crate::journal::Files;
@@ -60,7 +60,7 @@ impl Stage {
 }
 
 /// Opens the replica and, if it needs no one else for it, starts it.
-pub(crate) async fn open(config: Config, tuning: Tuning) -> Result<(Arc<Shared>, Router), OpenError> {
+pub(crate) async fn open(config: Config, tuning: Tuning) -> Result<(Arc<ReplicaState>, Router), OpenError> {
     let config = CheckedConfig::new(config)?;
     let (inbox, commands) = sync_channel(INBOX);
     let shared = blocking(move || prepare(config, tuning, inbox)).await?;
@@ -93,7 +93,7 @@ async fn blocking<T: Send + 'static>(
     }
 }
 
-fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) -> Result<Arc<Shared>, OpenError> {
+fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) -> Result<Arc<ReplicaState>, OpenError> {
     let path = config.config.data_dir.clone();
     let layout = swap::take_next(&path).and_then(|()| Layout::new(&path));
     let layout = layout.map_err(|source| OpenError::Folder { path: path.clone(), source })?;
@@ -104,7 +104,7 @@ fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) ->
     config.check_stage(Stage::of(&config.config, &identity))?;
     restore::check(&layout, &identity).map_err(|source| OpenError::Restore { path: path.clone(), source })?;
     let journal = Files::open(&layout).map_err(|source| OpenError::Journal { path, source: source.into() })?;
-    Ok(Arc::new(Shared {
+    Ok(Arc::new(ReplicaState {
         journal,
         config,
         layout,
@@ -132,7 +132,7 @@ fn prepare(config: CheckedConfig, tuning: Tuning, inbox: SyncSender<Command>) ->
 /// Writes formation and number into the identity, after `begin` has written the beginning of the log. Without effect on a
 /// replica that belongs to a store already.
 fn enter_store(
-    shared: &Shared,
+    shared: &ReplicaState,
     formation: Formation,
     number: u64,
     begin: impl FnOnce(&Identity) -> Result<(), OpenError>,
@@ -154,7 +154,7 @@ fn enter_store(
 }
 
 /// The options with which this replica is recovered from its folder.
-fn recovery(shared: &Shared, identity: &Identity) -> recover::Options {
+fn recovery(shared: &ReplicaState, identity: &Identity) -> recover::Options {
     recover::Options {
         log_file_bytes: shared.tuning.log_file_bytes,
         closed: shared.closed.clone(),
@@ -184,7 +184,7 @@ impl Rounds {
     }
 
     /// Waits until the next round; false when the store is closed before.
-    async fn next(&self, shared: &Shared) -> bool {
+    async fn next(&self, shared: &ReplicaState) -> bool {
         tokio::select! {
             () = shared.closed.cancelled() => false,
             () = sleep(self.pause) => true,
@@ -194,9 +194,9 @@ impl Rounds {
 
 /// Starts the replica once `begin` has written the beginning of its folder.
 async fn start_now(
-    shared: &Arc<Shared>,
+    shared: &Arc<ReplicaState>,
     commands: Receiver<Command>,
-    begin: impl FnOnce(&Shared) -> Result<(), OpenError> + Send + 'static,
+    begin: impl FnOnce(&ReplicaState) -> Result<(), OpenError> + Send + 'static,
 ) -> Result<(), OpenError> {
     let (starting, runtime) = (Arc::clone(shared), tokio::runtime::Handle::current());
     blocking(move || {
@@ -208,9 +208,9 @@ async fn start_now(
 
 /// Starts a replica that had to wait for others. Nobody waits for this start any more, so a failure ends the process.
 async fn start_later(
-    shared: Arc<Shared>,
+    shared: Arc<ReplicaState>,
     commands: Receiver<Command>,
-    begin: impl FnOnce(&Shared) -> Result<(), OpenError> + Send + 'static,
+    begin: impl FnOnce(&ReplicaState) -> Result<(), OpenError> + Send + 'static,
 ) {
     // Who closes the store waits for this: afterwards nothing touches the folder any more.
     let _starting = shared.starting.lock().await;

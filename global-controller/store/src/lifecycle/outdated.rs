@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::{Rounds, start_later};
 use crate::config::ReplicaConfig;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 use crate::transport::hello::{self, Hello};
 
@@ -28,7 +28,7 @@ pub(crate) struct OutdatedFolder {
 }
 
 /// Checks this replica's folder against what another one says of itself.
-pub(crate) fn check(shared: &Shared, hello: &Hello) -> Result<(), OutdatedFolder> {
+pub(crate) fn check(shared: &ReplicaState, hello: &Hello) -> Result<(), OutdatedFolder> {
     let is_first = first(shared).is_some_and(|first| first.id == hello.id);
     if is_first && hello.formation.is_some() && hello.formation != shared.identity().formation {
         return Err(OutdatedFolder { first: hello.id.clone() });
@@ -37,12 +37,12 @@ pub(crate) fn check(shared: &Shared, hello: &Hello) -> Result<(), OutdatedFolder
 }
 
 /// Asks the first replica, and checks by its answer; none without an answer.
-pub(super) async fn ask(shared: &Shared) -> Option<Result<(), OutdatedFolder>> {
+pub(super) async fn ask(shared: &ReplicaState) -> Option<Result<(), OutdatedFolder>> {
     Some(check(shared, &hello::ask(shared, first(shared)?).await.ok()?))
 }
 
 /// Keeps the replica out until the first one belongs to no other store any more. Its folder stays as it is.
-pub(super) async fn wait(shared: Arc<Shared>, commands: Receiver<Command>) {
+pub(super) async fn wait(shared: Arc<ReplicaState>, commands: Receiver<Command>) {
     let mut rounds = Rounds::every(ROUND_PAUSE);
     loop {
         match ask(&shared).await {
@@ -57,7 +57,7 @@ pub(super) async fn wait(shared: Arc<Shared>, commands: Receiver<Command>) {
 }
 
 /// The first replica, if names are fixed and it is not this one.
-fn first(shared: &Shared) -> Option<&ReplicaConfig> {
+fn first(shared: &ReplicaState) -> Option<&ReplicaConfig> {
     let config = &shared.config;
     config.config.replicas.first().filter(|first| config.has_fixed_names() && first.id != config.own.id)
 }

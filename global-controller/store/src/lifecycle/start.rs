@@ -8,7 +8,7 @@ use store_node::{AppliedState, Node};
 
 use crate::config::OpenError;
 use crate::disk::recover::{self, Start};
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::housekeeping::{Housekeeper, WAITING_CHORES};
 use crate::inbox::Command;
 use crate::journal::Keeper;
@@ -20,7 +20,7 @@ use crate::writer::LogWriter;
 
 /// Recovers the replica from its folder and starts its threads and connections.
 pub(super) fn start(
-    shared: &Arc<Shared>,
+    shared: &Arc<ReplicaState>,
     commands: Receiver<Command>,
     runtime: &tokio::runtime::Handle,
 ) -> Result<(), OpenError> {
@@ -71,7 +71,7 @@ pub(super) fn start(
     })
 }
 
-fn spawn(shared: &Shared, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), OpenError> {
+fn spawn(shared: &ReplicaState, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), OpenError> {
     let thread: JoinHandle<()> = Builder::new().name(name.to_owned()).spawn(work).map_err(OpenError::Thread)?;
     shared.threads.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
     Ok(())

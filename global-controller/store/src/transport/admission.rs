@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use mutual_tls::{Peer, Role};
 
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 
 /// Name of the sender's cluster.
 pub(crate) const CLUSTER: &str = "x-store-cluster";
@@ -40,7 +40,7 @@ impl IntoResponse for Refusal {
 
 /// The name of the replica that the certificate is for: a member, or one that is configured here. One that was removed
 /// gets 410, anyone else 403.
-pub(crate) fn replica(shared: &Shared, parts: &Parts) -> Result<String, Refusal> {
+pub(crate) fn replica(shared: &ReplicaState, parts: &Parts) -> Result<String, Refusal> {
     let name = certified(shared, parts)?;
     if name == shared.config.own.id {
         let reason = format!("'{name}' is this replica itself");
@@ -51,12 +51,12 @@ pub(crate) fn replica(shared: &Shared, parts: &Parts) -> Result<String, Refusal>
 
 /// Checks who asks this replica who it is. Where names are fixed any replica may: the list of them grows while this one
 /// runs, and the name of one that was removed may be its successor's by now.
-pub(crate) fn greeter(shared: &Shared, parts: &Parts) -> Result<(), Refusal> {
+pub(crate) fn greeter(shared: &ReplicaState, parts: &Parts) -> Result<(), Refusal> {
     let is_replica = parts.extensions.get::<Peer>().is_some_and(|peer| peer.role == Role::Replica);
     if is_replica && shared.config.has_fixed_names() { Ok(()) } else { replica(shared, parts).map(drop) }
 }
 
-fn certified(shared: &Shared, parts: &Parts) -> Result<String, Refusal> {
+fn certified(shared: &ReplicaState, parts: &Parts) -> Result<String, Refusal> {
     let forbidden = |reason: String| Refusal::new(StatusCode::FORBIDDEN, reason);
     let peer = parts.extensions.get::<Peer>();
     let peer = peer.ok_or_else(|| forbidden("a client certificate is needed".to_owned()))?;
@@ -86,12 +86,12 @@ pub(crate) fn introduces_no_replica(parts: &Parts) -> bool {
 }
 
 /// A tool that holds the certificate of a replica, perhaps this one's, and knows the cluster.
-pub(crate) fn administrator(shared: &Shared, parts: &Parts) -> Result<(), Refusal> {
+pub(crate) fn administrator(shared: &ReplicaState, parts: &Parts) -> Result<(), Refusal> {
     certified(shared, parts)?;
     check_cluster(shared, parts)
 }
 
-fn check_cluster(shared: &Shared, parts: &Parts) -> Result<(), Refusal> {
+fn check_cluster(shared: &ReplicaState, parts: &Parts) -> Result<(), Refusal> {
     let own = shared.config.config.cluster.as_str();
     let cluster = text(&parts.headers, CLUSTER);
     if cluster == Some(own) {
@@ -101,7 +101,7 @@ fn check_cluster(shared: &Shared, parts: &Parts) -> Result<(), Refusal> {
 }
 
 /// The Raft id of a peer that belongs to the same formed store as the same incarnation.
-pub(crate) fn member(shared: &Shared, parts: &Parts) -> Result<u64, Refusal> {
+pub(crate) fn member(shared: &ReplicaState, parts: &Parts) -> Result<u64, Refusal> {
     let replica = replica(shared, parts)?;
     if shared.identity().formation.is_none() {
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the store isn't formed yet"));
@@ -126,7 +126,7 @@ pub(crate) fn member(shared: &Shared, parts: &Parts) -> Result<u64, Refusal> {
 }
 
 /// Adds the headers to a request that [`member`] wants to see.
-pub(crate) fn introduce(shared: &Shared, request: reqwest::RequestBuilder) -> reqwest::RequestBuilder {
+pub(crate) fn introduce(shared: &ReplicaState, request: reqwest::RequestBuilder) -> reqwest::RequestBuilder {
     let identity = shared.identity();
     request.header(CLUSTER, identity.cluster).header(INCARNATION, identity.incarnation)
 }

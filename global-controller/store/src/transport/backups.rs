@@ -15,7 +15,7 @@ use super::admission::{self, Refusal};
 use super::hello::describe;
 use super::snapshots::CHUNK_BYTES;
 use crate::disk::snapshot::{self, BackupExtras, Origin};
-use crate::handle::{READ_DEADLINE, Shared};
+use crate::handle::{READ_DEADLINE, ReplicaState};
 
 /// Chunks on their way: enough that writer and network work at the same time.
 const CHUNKS: usize = 4;
@@ -42,7 +42,7 @@ impl Write for Chunks {
 }
 
 /// Answers [`crate::backup::fetch`].
-pub(crate) async fn send(State(shared): State<Arc<Shared>>, request: Request) -> Result<Body, Refusal> {
+pub(crate) async fn send(State(shared): State<Arc<ReplicaState>>, request: Request) -> Result<Body, Refusal> {
     let (parts, _) = request.into_parts();
     admission::administrator(&shared, &parts)?;
     let unavailable = |reason: String| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, reason);

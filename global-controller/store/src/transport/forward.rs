@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::admission::{self, Refusal};
 use super::leader::{self, LeaderAnswer};
-use crate::handle::{Shared, WriteError};
+use crate::handle::{ReplicaState, WriteError};
 
 /// Time that the leader may take: less than a caller's deadline, so that its answer still arrives.
 const LEADER_DEADLINE: Duration = Duration::from_millis(4_500);
@@ -29,7 +29,12 @@ pub(crate) enum TxnAnswer {
 }
 
 /// Brings a transaction to the leader.
-pub(crate) async fn txn(shared: &Shared, leader: &str, txn: &Txn, deadline: Instant) -> Result<TxnAnswer, WriteError> {
+pub(crate) async fn txn(
+    shared: &ReplicaState,
+    leader: &str,
+    txn: &Txn,
+    deadline: Instant,
+) -> Result<TxnAnswer, WriteError> {
     let body = |request: reqwest::RequestBuilder| request.body(txn.encode());
     let answer = leader::ask(shared, leader, "/raft/txn", body, MAX_ANSWER_BYTES, deadline).await?;
     Ok(answer.unwrap_or(TxnAnswer::NotLeader))
@@ -37,7 +42,7 @@ pub(crate) async fn txn(shared: &Shared, leader: &str, txn: &Txn, deadline: Inst
 
 /// Takes a transaction from a follower.
 pub(crate) async fn receive(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ReplicaState>>,
     request: Request,
 ) -> Result<Json<LeaderAnswer<TxnAnswer>>, Refusal> {
     let (parts, body) = request.into_parts();

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::admission::{self, Refusal};
 use crate::config::ReplicaConfig;
 use crate::disk::identity::{BackupMark, Formation};
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::lifecycle::Stage;
 use crate::roster::Roster;
 
@@ -28,7 +28,7 @@ pub(crate) struct Hello {
     pub(crate) incarnation: u64,
     /// `None`: its folder is new and belongs to no store yet.
     pub(crate) formation: Option<Formation>,
-    /// Its Raft id.
+    /// The replica's Raft id.
     pub(crate) number: u64,
     /// Set while it waits to be added to a store.
     pub(crate) joins: bool,
@@ -67,7 +67,7 @@ pub(crate) fn describe(error: &dyn std::error::Error) -> String {
 }
 
 /// Asks a peer who it is; refuses an answer of another name or cluster.
-pub(crate) async fn ask(shared: &Shared, peer: &ReplicaConfig) -> Result<Hello, Error> {
+pub(crate) async fn ask(shared: &ReplicaState, peer: &ReplicaConfig) -> Result<Hello, Error> {
     let client = shared.config.config.client.as_ref().ok_or(Error::NoClient)?;
     let url = format!("{}/raft/hello", peer.url.trim_end_matches('/'));
     let answer = client.post(url).timeout(DEADLINE).send().await?;
@@ -97,7 +97,7 @@ pub(crate) async fn bounded(mut answer: reqwest::Response, bound: usize) -> reqw
 }
 
 /// Answers [`ask`].
-pub(crate) async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Result<Json<Hello>, Refusal> {
+pub(crate) async fn answer(State(shared): State<Arc<ReplicaState>>, request: Request) -> Result<Json<Hello>, Refusal> {
     let (parts, _) = request.into_parts();
     admission::greeter(&shared, &parts)?;
     if shared.closed.is_cancelled() {

@@ -7,11 +7,14 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 
 use super::admission::{self, Refusal};
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inspect::{self, Inspection};
 
 /// Answers [`crate::inspect::live`].
-pub(crate) async fn answer(State(shared): State<Arc<Shared>>, request: Request) -> Result<Json<Inspection>, Refusal> {
+pub(crate) async fn answer(
+    State(shared): State<Arc<ReplicaState>>,
+    request: Request,
+) -> Result<Json<Inspection>, Refusal> {
     let (parts, _) = request.into_parts();
     admission::administrator(&shared, &parts)?;
     // Each request reads all snapshots: one at a time, and none beside a backup.
@@ -23,7 +26,7 @@ pub(crate) async fn answer(State(shared): State<Arc<Shared>>, request: Request) 
     found.map(Json).map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
-fn look(shared: &Shared) -> Inspection {
+fn look(shared: &ReplicaState) -> Inspection {
     let mut found = inspect::of_identity(shared.identity());
     (found.snapshots, found.problems) = inspect::snapshots(&shared.layout);
     found.problems.extend(inspect::loss(&shared.layout));

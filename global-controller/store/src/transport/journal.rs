@@ -16,7 +16,7 @@ use tokio::io::AsyncWriteExt;
 use super::admission::{self, Refusal};
 use super::hello::{bounded, describe};
 use super::snapshots::{MAX_SNAPSHOT_BYTES, chunks_of};
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::journal::{FileIndex, check, path_of};
 use crate::roster::Peer;
 
@@ -35,14 +35,14 @@ struct FileRequest {
     digest: String,
 }
 
-fn check_loaded(shared: &Shared) -> Result<(), Refusal> {
+fn check_loaded(shared: &ReplicaState) -> Result<(), Refusal> {
     let unknown = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "this replica still looks at what it holds");
     if shared.journal.is_loaded() { Ok(()) } else { Err(unknown()) }
 }
 
 /// Answers [`held_by`].
 pub(super) async fn answer(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ReplicaState>>,
     request: Request,
 ) -> Result<Json<BTreeMap<String, String>>, Refusal> {
     let (parts, _) = request.into_parts();
@@ -57,7 +57,7 @@ pub(super) async fn answer(
 }
 
 /// Answers [`fetch`].
-pub(super) async fn send(State(shared): State<Arc<Shared>>, request: Request) -> Result<Body, Refusal> {
+pub(super) async fn send(State(shared): State<Arc<ReplicaState>>, request: Request) -> Result<Body, Refusal> {
     let (parts, body) = request.into_parts();
     admission::member(&shared, &parts)?;
     check_loaded(&shared)?;
@@ -76,7 +76,7 @@ pub(super) async fn send(State(shared): State<Arc<Shared>>, request: Request) ->
 pub(crate) enum Silence {
     /// No connection could be made.
     Gone,
-    /// It may answer later.
+    /// The replica may answer later.
     Busy(String),
 }
 
@@ -90,7 +90,7 @@ impl Silence {
 }
 
 /// The digests of the files that another member holds, by name.
-pub(crate) async fn held_by(shared: &Shared, member: &Peer) -> Result<BTreeMap<String, String>, Silence> {
+pub(crate) async fn held_by(shared: &ReplicaState, member: &Peer) -> Result<BTreeMap<String, String>, Silence> {
     let answer = ask(shared, member, "held", &(), DEADLINE).await?;
     let busy = |reason: String| Silence::Busy(reason);
     let bytes = bounded(answer, MAX_HELD_BYTES).await.map_err(|error| busy(describe(&error)))?;
@@ -98,7 +98,7 @@ pub(crate) async fn held_by(shared: &Shared, member: &Peer) -> Result<BTreeMap<S
 }
 
 /// Gets a file from another member, whichever has it, under a temporary name; or says why none sent it.
-pub(crate) async fn fetch(shared: &Shared, name: &str, digest: &str) -> Result<(PathBuf, FileIndex), String> {
+pub(crate) async fn fetch(shared: &ReplicaState, name: &str, digest: &str) -> Result<(PathBuf, FileIndex), String> {
     let own = shared.number();
     let members = shared.roster.borrow().members.clone();
     let wanted = FileRequest { name: name.to_owned(), digest: digest.to_owned() };
@@ -117,7 +117,7 @@ pub(crate) async fn fetch(shared: &Shared, name: &str, digest: &str) -> Result<(
 }
 
 async fn ask(
-    shared: &Shared,
+    shared: &ReplicaState,
     member: &Peer,
     what: &str,
     question: &impl Serialize,
@@ -136,7 +136,7 @@ async fn ask(
 }
 
 async fn take(
-    shared: &Shared,
+    shared: &ReplicaState,
     answer: reqwest::Response,
     name: &str,
     digest: &str,

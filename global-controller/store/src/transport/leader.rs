@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::admission;
 use super::hello::bounded;
-use crate::handle::{Shared, WriteError, not_applied, unknown};
+use crate::handle::{ReplicaState, WriteError, not_applied, unknown};
 
 /// The leader's answer to a request that another replica or a tool brought to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl<T: DeserializeOwned> LeaderAnswer<T> {
 /// Posts to the leader under `path`. `None`: it certainly did nothing, and whoever leads next may be asked. Unless the
 /// connection couldn't even be made, a failure leaves open what was done.
 pub(crate) async fn ask<T: DeserializeOwned>(
-    shared: &Shared,
+    shared: &ReplicaState,
     leader: &str,
     path: &str,
     body: impl FnOnce(reqwest::RequestBuilder) -> reqwest::RequestBuilder,

@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::{hello, snapshots, streams};
 use crate::config::ReplicaConfig;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 use crate::roster::{Peer, Roster};
 
@@ -36,7 +36,7 @@ struct Link {
 pub(crate) struct Links {
     by_number: HashMap<u64, Link>,
     roster: watch::Receiver<Roster>,
-    shared: Arc<Shared>,
+    shared: Arc<ReplicaState>,
     runtime: Handle,
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn weight(message: &Message) -> usize {
 
 impl Links {
     /// Starts connecting to every other member.
-    pub(crate) fn start(shared: &Arc<Shared>, runtime: &Handle) -> Self {
+    pub(crate) fn start(shared: &Arc<ReplicaState>, runtime: &Handle) -> Self {
         let roster = shared.roster.subscribe();
         let mut links =
             Self { by_number: HashMap::new(), roster, shared: Arc::clone(shared), runtime: runtime.clone() };
@@ -121,7 +121,7 @@ impl Links {
 }
 
 impl Link {
-    fn start(shared: &Arc<Shared>, runtime: &Handle, peer: ReplicaConfig) -> Self {
+    fn start(shared: &Arc<ReplicaState>, runtime: &Handle, peer: ReplicaConfig) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE);
         let bytes = Arc::new(AtomicUsize::new(0));
         let connected = keep_connected(Arc::clone(shared), peer.clone(), waiting, Arc::clone(&bytes));
@@ -153,7 +153,12 @@ impl Link {
     }
 }
 
-async fn keep_connected(shared: Arc<Shared>, peer: ReplicaConfig, queue: Receiver<Message>, bytes: Arc<AtomicUsize>) {
+async fn keep_connected(
+    shared: Arc<ReplicaState>,
+    peer: ReplicaConfig,
+    queue: Receiver<Message>,
+    bytes: Arc<AtomicUsize>,
+) {
     let queue = Arc::new(Mutex::new(queue));
     let mut pause = FIRST_PAUSE;
     loop {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::admission::{self, Refusal};
 use super::leader::{self, LeaderAnswer};
-use crate::handle::{Shared, WriteError};
+use crate::handle::{ReplicaState, WriteError};
 use crate::members::{CHANGE_DEADLINE, Member, Wish, WishAnswer};
 
 /// A wish is a name, a url and a number.
@@ -19,7 +19,7 @@ pub(crate) const MAX_ANSWER_BYTES: usize = 256 * 1024;
 
 /// Brings a wish to the leader.
 pub(crate) async fn forward(
-    shared: &Shared,
+    shared: &ReplicaState,
     leader: &str,
     wish: &Wish,
     deadline: Instant,
@@ -31,7 +31,7 @@ pub(crate) async fn forward(
 
 /// Takes a wish. One of another replica is granted here or not at all; a tool's wish is brought to the leader.
 pub(crate) async fn receive(
-    State(shared): State<Arc<Shared>>,
+    State(shared): State<Arc<ReplicaState>>,
     request: Request,
 ) -> Result<Json<LeaderAnswer<WishAnswer>>, Refusal> {
     let (parts, body) = request.into_parts();

@@ -21,11 +21,11 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::post;
 
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 pub(crate) use links::Links;
 
 /// Routes that other replicas call.
-pub(crate) fn router(shared: Arc<Shared>) -> Router {
+pub(crate) fn router(shared: Arc<ReplicaState>) -> Router {
     Router::new()
         .route("/raft/hello", post(hello::answer))
         .route("/raft/stream", post(streams::receive))

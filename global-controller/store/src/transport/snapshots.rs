@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use super::admission::{self, Refusal};
 use super::frames::{self, Frames};
 use crate::disk::snapshot;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 
 /// Read, sent and written at once.
@@ -48,7 +48,7 @@ pub(crate) enum Error {
 }
 
 /// Sends the newest snapshot.
-pub(crate) async fn send(shared: &Shared, order: SnapshotOrder) -> Result<(), Error> {
+pub(crate) async fn send(shared: &ReplicaState, order: SnapshotOrder) -> Result<(), Error> {
     let number = order.to;
     let peer = shared.peer_by_number(number).zip(shared.config.config.client.as_ref());
     let (peer, client) = peer.ok_or(Error::Unknown { number })?;
@@ -90,7 +90,7 @@ pub(super) fn chunks_of(file: tokio::fs::File) -> impl futures::Stream<Item = st
 }
 
 /// Takes a snapshot from the leader, checks all of it, and hands it to the node.
-pub(crate) async fn receive(State(shared): State<Arc<Shared>>, request: Request) -> Result<StatusCode, Refusal> {
+pub(crate) async fn receive(State(shared): State<Arc<ReplicaState>>, request: Request) -> Result<StatusCode, Refusal> {
     let (parts, body) = request.into_parts();
     let from = admission::member(&shared, &parts)?;
     let Ok(_one_at_a_time) = shared.snapshot_reception.try_acquire() else {
@@ -116,7 +116,7 @@ pub(crate) async fn receive(State(shared): State<Arc<Shared>>, request: Request)
     Ok(StatusCode::OK)
 }
 
-async fn take(shared: &Shared, from: u64, body: Body, path: &Path) -> Result<(SnapshotMessage, Table), Refusal> {
+async fn take(shared: &ReplicaState, from: u64, body: Body, path: &Path) -> Result<(SnapshotMessage, Table), Refusal> {
     let failed = |error: std::io::Error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
     let mut frames = Frames::new(MAX_ANNOUNCEMENT_BYTES);
     let mut stream = body.into_data_stream();

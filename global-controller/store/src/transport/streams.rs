@@ -17,7 +17,7 @@ use super::frames::{self, Frames};
 use super::hello;
 use super::links::weight;
 use crate::config::ReplicaConfig;
-use crate::handle::Shared;
+use crate::handle::ReplicaState;
 use crate::inbox::Command;
 
 /// Messages put into one chunk: they waited together, so they travel together.
@@ -30,7 +30,7 @@ const STALL: Duration = Duration::from_secs(5);
 /// Connects and sends until the connection ends, and says why it did. The body of the request holds the queue, whose
 /// lock comes free when the client drops the body.
 pub(crate) async fn connect(
-    shared: &Shared,
+    shared: &ReplicaState,
     peer: &ReplicaConfig,
     queue: OwnedMutexGuard<Receiver<Message>>,
     bytes: &Arc<AtomicUsize>,
@@ -76,7 +76,7 @@ async fn stall(taken: &AtomicU64, waiting: &AtomicUsize, patience: Duration) {
 }
 
 /// Checks, before any Raft byte, that it is the replica we think, of the same store and the same incarnation.
-async fn greet(shared: &Shared, peer: &ReplicaConfig) -> Result<(), String> {
+async fn greet(shared: &ReplicaState, peer: &ReplicaConfig) -> Result<(), String> {
     let hello = hello::ask(shared, peer).await.map_err(|error| {
         if matches!(error, hello::Error::Refused { status, .. } if status == StatusCode::GONE.as_u16()) {
             shared.note_removal(&peer.id);
@@ -126,7 +126,7 @@ fn chunks(
 }
 
 /// Takes a peer's messages until it ends the request.
-pub(crate) async fn receive(State(shared): State<Arc<Shared>>, request: Request) -> Result<StatusCode, Refusal> {
+pub(crate) async fn receive(State(shared): State<Arc<ReplicaState>>, request: Request) -> Result<StatusCode, Refusal> {
     let (parts, body) = request.into_parts();
     let from = admission::member(&shared, &parts)?;
     let to = shared.number();

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use federated_store::{
-    Change, Config, JournalLimits, Leadership, Op, ReplicaConfig, Store, Tuning, TxnOutcome, WatchEvent, When,
+    Config, JournalLimits, KeyChange, Leadership, Op, ReplicaConfig, Store, Tuning, TxnOutcome, WatchEvent, When,
 };
 use futures::StreamExt;
 
@@ -79,8 +79,8 @@ pub fn delete(key: &str) -> Op {
     Op::Delete { key: key.into() }
 }
 
-pub fn change(key: &str, value: Option<&str>) -> Change {
-    Change { key: key.into(), value: value.map(|value| value.to_owned().into()) }
+pub fn change(key: &str, value: Option<&str>) -> KeyChange {
+    KeyChange { key: key.into(), value: value.map(|value| value.to_owned().into()) }
 }
 
 pub fn absent(key: &str) -> When {

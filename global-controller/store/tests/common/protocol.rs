@@ -1,14 +1,18 @@
 //! Messages between a test and the replicas in processes of their own: one line of JSON each.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use federated_store::{SnapshotPolicy, Tuning};
+use federated_store::{Book, Lifetime, SnapshotPolicy, Tuning};
 use serde::{Deserialize, Serialize};
 
 /// Begins a replica's lines; the test harness prints others.
 pub const MARK: &str = "@";
 /// In the replica's environment: its [`Order`].
 pub const ORDER: &str = "FEDERATED_STORE_TEST_ORDER";
+
+/// The book of the journal that [`Ask::Journal`] reads.
+pub const BOOK: Book<'static> = Book { lifetime: Lifetime::Lasting, name: "runs" };
 
 /// The configuration of a replica's process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,7 +31,8 @@ pub struct Order {
 impl Order {
     pub fn tuning(&self) -> Tuning {
         let snapshots = SnapshotPolicy { entries: self.snapshot_entries, bytes: u64::MAX };
-        Tuning { snapshots, ..Tuning::default() }
+        // Small and often, so that kills fall into the sealing of files.
+        Tuning { snapshots, journal_file_bytes: 5_000, journal_pause: Duration::from_millis(100), ..Tuning::default() }
     }
 }
 
@@ -39,6 +44,7 @@ pub fn replica_id(place: usize) -> String {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Ask {
     Leadership,
+    Journal,
     Get { key: String },
     Range { prefix: String, after: Option<String> },
     Txn { fence: Option<u64>, when: Vec<KeyCondition>, then: Vec<(String, String)> },
@@ -68,6 +74,11 @@ pub enum Answer {
     Page {
         items: Vec<Item>,
         more: bool,
+    },
+    /// The times of the records in [`BOOK`], and the number of files that the replica still lacks.
+    Journal {
+        times: Vec<u64>,
+        missing_files: usize,
     },
     Committed {
         revision: u64,

@@ -3,11 +3,11 @@
 use std::fmt::Write;
 use std::io::BufRead;
 
-use federated_store::{Config, Fence, KeyValue, ReplicaConfig, Store, TxnOutcome, When, WriteError};
+use federated_store::{Config, KeyValue, ReplicaConfig, Store, TermFence, TxnOutcome, When, WriteError};
 use mutual_tls::{Credentials, Identity, Role, client, serve};
 use tokio_util::sync::CancellationToken;
 
-use super::protocol::{Answer, Ask, Item, Line, MARK, ORDER, Order, replica_id};
+use super::protocol::{Answer, Ask, BOOK, Item, Line, MARK, ORDER, Order, replica_id};
 use super::{put, single};
 
 /// Becomes a replica if this process was started as one; returns otherwise.
@@ -72,6 +72,13 @@ async fn answer(store: &Store, ask: Ask) -> Answer {
             let view = store.leadership().borrow().clone();
             Answer::Leadership { leader: view.leader, fence: view.fence.map(|fence| fence.0) }
         }
+        Ask::Journal => match store.journal(BOOK, None, 10_000).await {
+            Ok(page) => Answer::Journal {
+                times: page.records.iter().map(|record| record.at_millis).collect(),
+                missing_files: page.missing_files,
+            },
+            Err(error) => failed(error),
+        },
         Ask::Get { key } => match store.get(&key).await {
             Ok(found) => {
                 Answer::Item(found.map(|found| Item { key, value: text(&found.value), revision: found.revision }))
@@ -88,7 +95,7 @@ async fn answer(store: &Store, ask: Ask) -> Answer {
                 None => When::Absent { key: expected.key },
             });
             let then = then.iter().map(|(key, value)| put(key, value)).collect();
-            match store.txn(fence.map(Fence), when.collect(), then).await {
+            match store.txn(fence.map(TermFence), when.collect(), then).await {
                 Ok(TxnOutcome::Committed { revision }) => Answer::Committed { revision },
                 Ok(TxnOutcome::Conflict { .. }) => Answer::Conflict,
                 Ok(TxnOutcome::Fenced) => Answer::Fenced,

@@ -1,6 +1,6 @@
 //! The interface that the suite needs of a backend, and helpers of its tests.
 
-use federated_store::{Leadership, Store, Versioned};
+use federated_store::{Leadership, Store, VersionedValue};
 
 use crate::common::eventually;
 
@@ -61,6 +61,6 @@ pub fn all(backend: &impl Backend) -> Vec<usize> {
 }
 
 /// A key that must exist.
-pub async fn found(store: &Store, key: &str) -> Versioned {
+pub async fn found(store: &Store, key: &str) -> VersionedValue {
     store.get(key).await.unwrap().unwrap_or_else(|| panic!("'{key}' is not there"))
 }

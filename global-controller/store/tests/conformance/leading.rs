@@ -1,6 +1,6 @@
 //! Leadership: one at a time, known to all, and fenced.
 
-use federated_store::{Fence, TxnOutcome};
+use federated_store::{TermFence, TxnOutcome};
 
 use crate::backend::{Backend, Needs, all, leader};
 use crate::common::{PATIENCE, absent, put, read, write};
@@ -25,7 +25,7 @@ pub async fn only_the_leaders_fence_is_let_through<B: Backend>() {
     write(&backend.store(0), "a", "1").await;
     for place in all(&backend) {
         let store = backend.store(place);
-        for stale in [Fence(0), Fence(fence.0 - 1), Fence(fence.0 + 1), Fence(u64::MAX)] {
+        for stale in [TermFence(0), TermFence(fence.0 - 1), TermFence(fence.0 + 1), TermFence(u64::MAX)] {
             // The fence comes before the conditions.
             let outcome = store.txn(Some(stale), vec![absent("a")], vec![put("b", "1")]).await.unwrap();
             assert_eq!(outcome, TxnOutcome::Fenced, "{stale:?} of {fence:?}");
@@ -63,7 +63,7 @@ pub async fn a_leader_that_died_is_followed_by_another_term<B: Backend>() {
 }
 
 /// Another leads under a later fence, and the old one is refused; the place is open again afterwards.
-async fn succeeded<B: Backend>(backend: &mut B, place: usize, old: Fence) {
+async fn succeeded<B: Backend>(backend: &mut B, place: usize, old: TermFence) {
     if backend.places() == 1 {
         backend.reopen(place).await;
     }

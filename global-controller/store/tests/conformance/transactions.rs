@@ -110,7 +110,7 @@ pub async fn a_transaction_without_effect_takes_no_revision<B: Backend>() {
     assert_eq!(conflict, TxnOutcome::Conflict { current: vec![("a".to_owned(), Some(first))] });
     // Of two deletions only one has an effect, and only that one is told.
     let last = committed(&store, vec![], vec![delete("a"), delete("b")]).await;
-    let change = federated_store::Change { key: "a".into(), value: None };
+    let change = federated_store::KeyChange { key: "a".into(), value: None };
     assert_eq!(next_event(&mut watch).await, WatchEvent::Changes { revision: last, changes: vec![change] });
     backend.end().await;
 }

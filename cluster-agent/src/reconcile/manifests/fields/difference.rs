@@ -1,5 +1,5 @@
 //! Sets of fields by comparison of values: what a change alters in an object, and what would not be there if an object
-//! were made anew. Pure.
+//! were made anew. No I/O.
 
 use std::collections::BTreeSet;
 

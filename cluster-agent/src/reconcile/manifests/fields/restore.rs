@@ -1,4 +1,4 @@
-//! Putting fields of an object back to what they were, without the schema of its kind. Pure.
+//! Putting fields of an object back to what they were, without the schema of its kind. No I/O.
 
 use serde_json::{Map, Value};
 

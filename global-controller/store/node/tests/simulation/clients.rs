@@ -3,7 +3,7 @@
 //! A write goes from that replica to the one it believes to lead. It is offered again only when the answer says that it
 //! certainly entered no log or lost its place there; when no answer comes in time, its outcome stays unknown.
 
-use store_node::{Fence, Input, Op, ProposalOutcome, Txn, TxnOutcome, Versioned, When};
+use store_node::{Input, Op, ProposalOutcome, TermFence, Txn, TxnOutcome, VersionedValue, When};
 
 use crate::history::{Answer, Call, Operation, Outcome};
 use crate::world::{Event, World};
@@ -28,7 +28,7 @@ pub struct Client {
     offered: bool,
     read_bound: u64,
     seen: Vec<(String, Option<u64>)>,
-    fence: Option<Fence>,
+    fence: Option<TermFence>,
 }
 
 impl World {
@@ -229,7 +229,7 @@ impl World {
         };
         let verdict = self.invariants.read_served(self.clients[client].read_bound, table.revision());
         if let (Call::Get { key }, Answer::Value(found)) = (&self.history[operation].call, &answer) {
-            let revision = found.as_ref().map(|Versioned { revision, .. }| *revision);
+            let revision = found.as_ref().map(|VersionedValue { revision, .. }| *revision);
             self.clients[client].seen.push((key.clone(), revision));
         }
         self.judge(verdict);

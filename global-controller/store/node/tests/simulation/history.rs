@@ -1,6 +1,6 @@
 //! The questions of clients and the answers that they got, with simulated times.
 
-use store_node::{KeyValue, Txn, TxnOutcome, Versioned};
+use store_node::{KeyValue, Txn, TxnOutcome, VersionedValue};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
@@ -11,7 +11,7 @@ pub enum Call {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    Value(Option<Versioned>),
+    Value(Option<VersionedValue>),
     Page { items: Vec<KeyValue>, revision: u64, more: bool },
     Txn(TxnOutcome),
 }
@@ -24,7 +24,7 @@ pub enum Outcome {
     Returned(u64, Answer),
     /// Perhaps it happened, perhaps it still will.
     Unknown,
-    /// It certainly had no effect.
+    /// The operation certainly had no effect.
     Failed,
 }
 

@@ -1,4 +1,4 @@
-use store_node::{Txn, Versioned, When};
+use store_node::{Txn, VersionedValue, When};
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn committed(revision: u64) -> Answer {
 }
 
 fn value(value: &str, revision: u64) -> Answer {
-    Answer::Value(Some(Versioned { value: value.to_owned().into(), revision }))
+    Answer::Value(Some(VersionedValue { value: value.to_owned().into(), revision }))
 }
 
 fn done(call: Call, invoked: u64, returned: u64, answer: Answer) -> Operation {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use store_node::{KeyValue, Op, Txn, TxnOutcome, Versioned, When};
+use store_node::{KeyValue, Op, Txn, TxnOutcome, VersionedValue, When};
 
 use crate::history::{Answer, Call};
 
@@ -20,9 +20,9 @@ pub struct Model {
 pub enum Effect {
     /// The answer can't be given now.
     Forbidden,
-    /// It can, and nothing changes.
+    /// The operation can happen, and nothing changes.
     Nothing,
-    /// It can, and this is the state afterwards.
+    /// The operation can happen, and this is the state afterwards.
     Changes(Model),
 }
 
@@ -95,8 +95,8 @@ impl Model {
         (key.clone(), self.keys.get(key).map(|found| found.1))
     }
 
-    fn get(&self, key: &str) -> Option<Versioned> {
-        self.keys.get(key).map(|(value, revision)| Versioned { value: value.clone(), revision: *revision })
+    fn get(&self, key: &str) -> Option<VersionedValue> {
+        self.keys.get(key).map(|(value, revision)| VersionedValue { value: value.clone(), revision: *revision })
     }
 
     fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> (Vec<KeyValue>, bool) {

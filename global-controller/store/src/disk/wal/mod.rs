@@ -80,7 +80,7 @@ pub struct Damage {
     pub path: PathBuf,
     /// Offset in the file of the first unreadable record.
     pub offset: u64,
-    /// Its running number.
+    /// The missing segment's running number.
     pub missing: u64,
     /// The last record of which is known that it was flushed.
     pub flushed: u64,

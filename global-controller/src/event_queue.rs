@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 const QUEUE: usize = 1_000;
 
 /// An event about one rollout.
-pub(crate) struct Notice {
+pub(crate) struct QueuedEvent {
     /// The rollout.
     pub reference: ObjectReference,
     pub event: RecordedEvent,
@@ -21,10 +21,10 @@ pub(crate) struct Notice {
 
 /// The sending side of the queue.
 #[derive(Clone)]
-pub(crate) struct Queue(mpsc::Sender<Notice>);
+pub(crate) struct Queue(mpsc::Sender<QueuedEvent>);
 
 /// Makes a queue; answers both of its sides.
-pub(crate) fn queue() -> (Queue, mpsc::Receiver<Notice>) {
+pub(crate) fn queue() -> (Queue, mpsc::Receiver<QueuedEvent>) {
     let (sender, receiver) = mpsc::channel(QUEUE);
     (Queue(sender), receiver)
 }
@@ -32,7 +32,7 @@ pub(crate) fn queue() -> (Queue, mpsc::Receiver<Notice>) {
 impl Queue {
     /// Queues an event that is part of no decision.
     pub fn announce(&self, reference: ObjectReference, event: RecordedEvent) {
-        self.send(Notice { reference, event, at: Timestamp::now(), place: (0, 0) });
+        self.send(QueuedEvent { reference, event, at: Timestamp::now(), place: (0, 0) });
     }
 
     /// Queues the events of one decision about a rollout; answers how many found no room.
@@ -40,8 +40,8 @@ impl Queue {
         let at = Timestamp::from_millisecond(decision.at).unwrap_or_default();
         let mut dropped = 0;
         for (index, event) in decision.events.into_iter().enumerate() {
-            let notice = Notice { reference: reference.clone(), event, at, place: (decision.number, index) };
-            dropped += u64::from(!self.send(notice));
+            let queued = QueuedEvent { reference: reference.clone(), event, at, place: (decision.number, index) };
+            dropped += u64::from(!self.send(queued));
         }
         dropped
     }
@@ -52,8 +52,8 @@ impl Queue {
     }
 
     /// Answers whether the event found room.
-    fn send(&self, notice: Notice) -> bool {
-        let Err(error) = self.0.try_send(notice) else { return true };
+    fn send(&self, queued: QueuedEvent) -> bool {
+        let Err(error) = self.0.try_send(queued) else { return true };
         let rollout = error.into_inner().reference.name;
         tracing::warn!(rollout, "too many events wait for the hub; one is dropped");
         false
