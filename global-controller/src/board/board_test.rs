@@ -1,6 +1,7 @@
 //! The events that an open page gets while hub, store and leader change.
 
 use crds::{Fence, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
+use futures::StreamExt as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -169,8 +170,6 @@ fn a_page_is_told_of_a_new_leader_and_of_its_loss_but_not_of_each_election_that_
 
 #[tokio::test]
 async fn a_page_of_some_rollouts_hears_of_those_and_of_their_members_alone() {
-    use futures::StreamExt as _;
-
     let mut page = Page::open();
     let narrowed = |name: &str| Box::pin(narrowed_updates(Arc::clone(&page.board), Arc::new([name.to_owned()].into())));
     let (mut own, mut other) = (narrowed("checkout"), narrowed("basket"));
@@ -186,4 +185,19 @@ async fn a_page_of_some_rollouts_hears_of_those_and_of_their_members_alone() {
     assert_eq!(data(&own.next().await.unwrap(), "cluster").unwrap()["name"], "m000");
     assert!(data(&own.next().await.unwrap(), "time").unwrap()["heartbeatAgeMillis"]["m000"].is_u64());
     assert_eq!(data(&other.next().await.unwrap(), "time").unwrap()["heartbeatAgeMillis"], json!({}));
+}
+
+#[tokio::test]
+async fn a_page_of_some_rollouts_loses_a_member_that_has_no_part_in_them_any_more() {
+    let mut page = Page::open();
+    page.apply("u", &json!({}));
+    page.assign("u");
+    page.told("rollout");
+    let mut own = Box::pin(narrowed_updates(Arc::clone(&page.board), Arc::new(["checkout".to_owned()].into())));
+    let snapshot = data(&own.next().await.unwrap(), "snapshot").unwrap();
+    assert_eq!(snapshot["clusters"][0]["workloads"][0]["rollout"], "checkout");
+    commit(&page.pictures, vec![federated_store::Op::Delete { key: keys::assignment("m000", "checkout") }]);
+    page.told("cluster");
+    let mut removals = own.take(3).filter_map(|update| std::future::ready(data(&update, "cluster-removed")));
+    assert_eq!(removals.next().await.unwrap()["name"], "m000");
 }

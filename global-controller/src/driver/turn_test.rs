@@ -1,13 +1,15 @@
 //! Single turns of the driver: when it leaves a rollout alone, and what it does when store or hub went back.
 
+use crds::RecordedEvent;
+use k8s_openapi::api::core::v1::ObjectReference;
 use serde_json::json;
 
 use super::*;
-use crate::keys;
 use crate::records::{Cause, HubRecord, ReachRecord, RecoveryRecord, Rewind};
 use crate::test_objects::{EPOCH, MEMBERS, checkout};
 use crate::test_replica::{DEPOSED, Replica};
 use crate::test_world::in_time;
+use crate::{keys, past};
 
 /// A store with an epoch, in which all members are heard, and a hub with this rollout.
 pub(super) async fn deciding(patch: &serde_json::Value) -> Replica {
@@ -78,6 +80,37 @@ async fn events_of_decisions_that_a_leader_has_not_seen_being_committed_are_queu
     turn(&mut unaware).await;
     assert_eq!(replica.take_events(), []);
     drop(unaware);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_that_may_be_missing_wait_for_room_in_the_queue_and_are_not_dropped() {
+    let replica = deciding(&json!({})).await;
+    settle(&replica).await;
+    let events = replica.take_events();
+    while replica.events.is_half_empty() {
+        let event = RecordedEvent { kind: String::new(), reason: "Other".to_owned(), message: String::new() };
+        replica.events.announce(ObjectReference::default(), event);
+    }
+    let mut next = driver(&replica);
+    turn(&mut next).await;
+    assert!(replica.take_events().iter().all(|(_, reason)| reason == "Other"));
+    turn(&mut next).await;
+    assert_eq!(replica.take_events(), events);
+    drop(next);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_record_of_a_decision_says_that_a_person_has_paused_the_run() {
+    let replica = deciding(&json!({})).await;
+    settle(&replica).await;
+    for (generation, paused, held_for) in [(2, true, "Paused"), (3, false, "")] {
+        replica.list(vec![checkout(&json!({"metadata": {"generation": generation}, "spec": {"paused": paused}}))]);
+        settle(&replica).await;
+        let records = past::recent_decisions(&replica.store, keys::DECISIONS, 100).await.unwrap();
+        assert_eq!(records.last().unwrap().held_for, held_for);
+    }
     replica.close().await;
 }
 

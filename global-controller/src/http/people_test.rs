@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use crds::{Payload, Revision, RunOutcome};
+use crds::{DecisionRecord, Payload, Revision, RunOutcome};
 use federated_store::Op;
 use rollout_core::{PastRun, RolloutState};
 use serde_json::{Value, json};
@@ -34,7 +34,10 @@ async fn page(entrance: Entrance, records: Vec<Op>) -> (Replica, Router) {
     let replica = Replica::with(records).await;
     replica.show(rollout());
     let board = Board::new(Arc::clone(&replica.pictures), replica.store.leadership(), "fleet".to_owned());
-    let login = Login::new(Users::serve(&[]).await.1, entrance == Entrance::Login);
+    let login = Login::new(
+        Users::serve(&[("una", "get clusterscoperollouts mine"), ("ada", "get clusterscoperollouts")]).await.1,
+        entrance == Entrance::Login,
+    );
     let routes = router(&replica.world, board, Secrets::none(), login, entrance == Entrance::PortForward);
     (replica, routes)
 }
@@ -110,6 +113,42 @@ async fn the_latest_decisions_are_told_by_time_and_a_damaged_one_hides_no_other(
         assert_eq!(column(&api(&format!("decisions{query}")).to(&routes).await.json(), "at"), times, "{query}");
     }
     api("decisions?rollout=typo").to(&routes).await.says(404, "no rollout 'typo'");
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_decisions_of_a_rollout_go_on_in_the_journal_by_their_numbers_whatever_the_clocks_said() {
+    let now = u64::try_from(clock::now_millis()).unwrap();
+    let older = (1..=3).map(|number| {
+        let record = DecisionRecord { number, run: 1, at: clock::now_millis(), ..DecisionRecord::default() };
+        past::decided("u", &record).unwrap()
+    });
+    let records = older.chain([decision("u", 4, now + 9), decision("u", 5, now + 1)]);
+    let (replica, routes) = page(Entrance::PortForward, records.collect()).await;
+    let pages =
+        [("limit=1", vec![5]), ("limit=2&before=5", vec![3, 4]), ("before=3", vec![1, 2]), ("before=1", vec![])];
+    for (query, numbers) in pages {
+        let told = api(&format!("decisions?rollout=r&{query}")).to(&routes).await.json();
+        assert_eq!(column(&told, "number"), numbers, "{query}");
+    }
+    api("decisions?before=3").to(&routes).await.says(422, "name one");
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_is_told_the_past_of_the_rollouts_that_they_may_get_and_of_no_other() {
+    let records = vec![ended("mine", 1), ended("theirs", 2), ended("of-a-namespaced-role", 3)];
+    let (replica, routes) = page(Entrance::Login, records).await;
+    let ask = async |user: &str, path: &str| api(path).bearer(user).to(&routes).await;
+    assert_eq!(column(&ask("ada", "runs").await.json()["runs"], "run"), [3, 2, 1], "who may get all needs no list");
+    assert_eq!(column(&ask("una", "runs").await.json()["runs"], "run"), [1]);
+    assert_eq!(ask("una", "runs?rollout=theirs").await.json()["runs"], json!([]));
+    assert_eq!(ask("una", "runs/mine/1").await.status, 200);
+    ask("una", "runs/theirs/2").await.says(404, "nobody knows run 2");
+    for path in ["decisions", "decisions/replay?rollout=r", "rollouts/r/history", "rollouts/r/payloads/7a"] {
+        ask("una", path).await.says(403, "rollouts that you may not see");
+    }
+    Call::endless("/api/v1/plan").bearer("una").to(&routes).await.says(403, "rollouts that you may not see");
     replica.close().await;
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Users(Arc<Mutex<Directory>>);
 
 #[derive(Default)]
 struct Directory {
-    /// The one right of each user, as verb and resource or path.
+    /// The one right of each user, as verb, resource or path, and perhaps the name of an object.
     rights: BTreeMap<String, String>,
     is_broken: bool,
     questions: usize,
@@ -75,11 +75,17 @@ async fn review(
     let user = bearer(&headers).unwrap_or_default();
     let Some(right) = directory.rights.get(user) else { return failure(StatusCode::UNAUTHORIZED) };
     let (verb, object) = right.split_once(' ').unwrap();
-    let allowed = [("resourceAttributes", "resource"), ("nonResourceAttributes", "path")]
-        .into_iter()
-        .any(|(sort, field)| review["spec"][sort]["verb"] == verb && review["spec"][sort][field] == object);
+    let (object, name) = object.split_once(' ').map_or((object, None), |(object, name)| (object, Some(name)));
+    let allowed =
+        [("resourceAttributes", "resource"), ("nonResourceAttributes", "path")].into_iter().any(|(sort, field)| {
+            let asked = &review["spec"][sort];
+            asked["verb"] == verb && asked[field] == object && name.is_none_or(|name| asked["name"] == name)
+        });
+    // A role of the namespace is among the rules too, and gives no right to a rollout.
+    let names: Vec<&str> = name.into_iter().chain(["of-a-namespaced-role"]).collect();
+    let rules = json!([{"verbs": [verb], "apiGroups": ["*"], "resources": [object], "resourceNames": names}]);
     review["status"] = json!({"allowed": allowed, "userInfo": {"username": user},
-        "resourceRules": [], "nonResourceRules": [], "incomplete": false});
+        "resourceRules": rules, "nonResourceRules": [], "incomplete": false});
     (StatusCode::CREATED, Json(review))
 }
 
