@@ -100,8 +100,8 @@ function draw(figure) {
   const bands = series.length === 3 ? [{ series: [1, 2], fill: `${accent}33` }] : [];
   add(series.length === 3 ? "median" : "measured", of(({ spread }) => spread?.[1]), { stroke: accent, width: 2 });
   add("not updated yet", of(({ control }) => control), { stroke: muted, width: 2, dash: [8, 4] });
-  add("least", limit(({ atLeast }) => atLeast), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
-  add("most", limit(({ atMost }) => atMost), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
+  add("lower limit", limit(({ atLeast }) => atLeast), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
+  add("upper limit", limit(({ atMost }) => atMost), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
   const axis = { stroke: muted, grid: { stroke: colour("line"), width: 1 }, ticks: { stroke: colour("line") } };
   figure.chart = new uPlot({
     width: plot.clientWidth,
