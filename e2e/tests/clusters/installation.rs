@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use crds::Renew;
 use e2e::repository;
 use mutual_tls::{Role, client, new_key, request};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use serde_json::Value;
 
-use crate::common::installed::{Installed, MEMBERS, answer};
+use crate::common::installed::{Installed, MEMBERS, Newcomer, answer};
 use crate::common::{V1, V2, V3, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,6 +34,7 @@ async fn a_hub_is_installed_clusters_join_by_one_command_and_get_their_first_rol
     metrics_are_for_those_who_may_read_them(&fleet).await;
     the_page_on_ones_own_machine_acts_in_ones_own_name(&fleet).await;
     a_token_counts_once_and_for_one_name(&fleet).await;
+    a_token_ends_after_an_hour(&fleet).await;
     a_member_speaks_for_itself_and_only_while_it_belongs(&fleet).await;
     enrolled_anew_an_agent_comes_back(&fleet).await;
     removed_it_leaves_nothing_that_hangs(&fleet).await;
@@ -130,6 +136,29 @@ async fn a_token_counts_once_and_for_one_name(fleet: &Installed) {
     assert!(refused.starts_with("401"), "{refused}");
     let unknown = revoked.ask(&new_key().unwrap(), "nobody").await.unwrap_err();
     assert!(unknown.contains("the hub has no MemberCluster 'nobody'"), "{unknown}");
+}
+
+async fn a_token_ends_after_an_hour(fleet: &Installed) {
+    let newcomer = fleet.newcomer("played-late", &[]).await;
+    let aged = |minutes| Newcomer { token: aged_token(fleet, &newcomer.token, minutes), ..newcomer.clone() };
+    let refused = aged(62).ask(&new_key().unwrap(), "played-late").await.unwrap_err();
+    assert!(refused.starts_with("401") && refused.contains("it ends after an hour"), "{refused}");
+    aged(50).ask(&new_key().unwrap(), "played-late").await.expect("only its age kept the token out");
+}
+
+/// The token as the hub would have issued it so many minutes earlier. No API server issues one for less than ten minutes, so
+/// this signs it anew with the hub's key.
+fn aged_token(fleet: &Installed, token: &str, minutes: i64) -> String {
+    let [header, claims, _signature] = token.split('.').collect::<Vec<_>>().try_into().unwrap();
+    let mut claims: Value = serde_json::from_slice(&BASE64.decode(claims).unwrap()).unwrap();
+    for time in ["iat", "nbf", "exp"] {
+        claims[time] = (claims[time].as_i64().unwrap() - 60 * minutes).into();
+    }
+    let signed = format!("{header}.{}", BASE64.encode(claims.to_string()));
+    let pem = std::fs::read_to_string(fleet.hub.kubeconfig().with_file_name("service-accounts.key")).unwrap();
+    let (key, random) = (rcgen::KeyPair::from_pem(&pem).unwrap(), SystemRandom::new());
+    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der(), &random).unwrap();
+    format!("{signed}.{}", BASE64.encode(key.sign(&random, signed.as_bytes()).unwrap()))
 }
 
 async fn a_member_speaks_for_itself_and_only_while_it_belongs(fleet: &Installed) {
