@@ -20,7 +20,7 @@ const USER: &str = "65532:65532";
 pub const AUTHORITIES: &str = "etc/ssl/certs/ca-certificates.crt";
 /// Columns of PEM.
 const COLUMNS: usize = 64;
-/// Nobody can tell when it was made: the same commit gives the same bytes.
+/// The time of making is left out: the same program gives the same archive.
 const CREATED: &str = "1970-01-01T00:00:00Z";
 const LAYER: &str = "layer.tar";
 const MANIFEST: &str = "manifest.json";

@@ -1,5 +1,5 @@
-//! Images and files of a release, made without a container engine. The same commit gives the same bytes, on machines with
-//! the same toolchain and folders.
+//! Images and files of a release, made without a container engine. The same programs give the same bytes; ADR 32 says
+//! how far two builds of one commit give the same programs.
 
 pub mod archive;
 pub mod bill;
