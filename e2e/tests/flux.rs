@@ -106,10 +106,8 @@ impl Flux {
         let port = Port::take().unwrap();
         let registry = format!("127.0.0.1:{}", port.number());
         let crane = assets.path(Program::Crane).to_path_buf();
-        let launch = Launch::new(&crane).args(["registry", "serve", "--address", &registry]);
-        let ready = Ready::Http { url: format!("http://{registry}/v2/"), ca: None };
-        let mut flux =
-            Self { parts: vec![Part::new("registry", launch, &logs, ready)], ports: vec![port], crane, registry };
+        let parts = vec![common::registry::at(&registry, &crane, &logs)];
+        let mut flux = Self { parts, ports: vec![port], crane, registry };
         let definitions = definitions().await;
         for member in MEMBERS {
             let plane = playground.member(member).unwrap();

@@ -14,9 +14,7 @@ use common::installed::{Installed, MEMBERS};
 use common::pages::blocks;
 use e2e::assets::{Assets, Program};
 use e2e::harness::TestFolder;
-use e2e::part::{Part, Ready};
 use e2e::ports::Port;
-use e2e::process::Launch;
 use e2e::progress::Progress;
 use e2e::repository;
 
@@ -31,14 +29,12 @@ PATH=$PWD/bin:$PATH
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_leads_from_a_release_to_a_first_rollout() {
     let release = std::env::var_os("IMAGES").expect("IMAGES names the folder of a release, as in `make test-release`");
-    let fleet = Installed::empty("from-release", &MEMBERS).await;
     let assets = Assets::ensure(&[Program::Crane], &Progress::stderr()).await.unwrap();
-    let (crane, logs, port) =
-        (assets.path(Program::Crane), TestFolder::new("registry").unwrap(), Port::take().unwrap());
+    let crane = assets.path(Program::Crane);
+    let fleet = Installed::empty("from-release", &MEMBERS).await;
+    let (logs, port) = (TestFolder::new("registry").unwrap(), Port::take().unwrap());
     let address = format!("127.0.0.1:{}", port.number());
-    let launch = Launch::new(crane).args(["registry", "serve", "--address", &address]);
-    let ready = Ready::Http { url: format!("http://{address}/v2/"), ca: None };
-    let registry = Part::new("registry", launch, logs.path(), ready);
+    let registry = common::registry::at(&address, crane, logs.path());
     registry.start().await.unwrap();
     let shell = fleet.shell().await.with("RELEASE", release).with("CRANE", crane).with("REGISTRY", &address);
     shell.run(r#"mkdir bin target; ln -s "$RELEASE" target/dist"#).await;

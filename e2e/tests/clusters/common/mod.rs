@@ -10,6 +10,7 @@ pub mod gitops;
 pub mod installed;
 pub mod pages;
 pub mod receiver;
+pub mod registry;
 mod sound;
 pub mod story;
 
