@@ -25,6 +25,8 @@ pub async fn client(kubeconfig: &Path) -> Result<Client> {
     config.proxy_url = None;
     config.connect_timeout = Some(CONNECT_DEADLINE);
     config.read_timeout = Some(READ_DEADLINE);
+    // Otherwise the idle time of a pooled connection counts against the next answer.
+    config.reset_reader_on_write = true;
     Client::try_from(config).with_context(say)
 }
 

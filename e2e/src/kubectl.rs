@@ -124,7 +124,7 @@ impl Kubectl {
 
     /// Applies the objects that every fleet begins with. To check their fields, which the tests of the charts do, the API
     /// server would first describe all its types.
-    pub(crate) async fn set_up(&self, yaml: &str) -> Result<String> {
+    pub async fn set_up(&self, yaml: &str) -> Result<String> {
         self.ok_with_input(&["apply", "--server-side", "--force-conflicts", "--validate=false", "-f", "-"], yaml).await
     }
 

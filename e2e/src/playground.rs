@@ -281,6 +281,12 @@ impl Playground {
         Ok(slots.find(|slot| slot.part.name() == name).with_context(|| format!("no pod is part \"{name}\""))?)
     }
 
+    /// The controllers' configuration, as the first one's pod has it.
+    pub fn configuration(&self) -> Result<serde_json::Value> {
+        let first = self.fleet.controllers.first().context("there is no controller")?;
+        Ok(crds::yaml::from_str(&first.configuration()?)?)
+    }
+
     /// Changes the controllers' configuration in its `ConfigMap`, and waits until each pod has the new file.
     pub async fn configure(&self, change: impl FnOnce(&mut serde_json::Value)) -> Result<()> {
         controllers::configure(&self.fleet.hub, &self.fleet.controllers, change).await

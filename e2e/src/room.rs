@@ -25,16 +25,30 @@ struct Capacity {
     all: usize,
 }
 
-/// Room for some clusters, until it is dropped. Then it prints how long the test ran that had it: `scripts/test` reads
-/// that line for its table of the slowest tests.
+/// Room for some clusters, until it is dropped.
 #[derive(Debug)]
 pub struct Room {
-    clusters: usize,
-    since: Instant,
+    /// None if several tests use the clusters.
+    stopwatch: Option<Stopwatch>,
     _permits: Option<OwnedSemaphorePermit>,
 }
 
-impl Drop for Room {
+/// The time that the current test has on its clusters. It is printed when this is dropped: `scripts/test` reads that line
+/// for its table of the slowest tests.
+#[derive(Debug)]
+pub struct Stopwatch {
+    clusters: usize,
+    since: Instant,
+}
+
+impl Stopwatch {
+    /// Starts to count, for a test on so many clusters.
+    pub fn start(clusters: usize) -> Self {
+        Self { clusters, since: Instant::now() }
+    }
+}
+
+impl Drop for Stopwatch {
     fn drop(&mut self) {
         let thread = std::thread::current();
         let (test, seconds) = (thread.name().unwrap_or("somebody"), self.since.elapsed().as_secs_f64());
@@ -43,13 +57,20 @@ impl Drop for Room {
     }
 }
 
-/// Waits for room for so many clusters. A request above the machine's capacity is not refused: it waits until no other
-/// test has a cluster.
+/// Waits for room for so many clusters of one test, and times the test. A request above the machine's capacity is not
+/// refused: it waits until no other test has a cluster.
 pub async fn take(clusters: usize) -> Room {
+    let mut room = take_untimed(clusters).await;
+    room.stopwatch = Some(Stopwatch::start(clusters));
+    room
+}
+
+/// Waits as [`take`] does, for clusters of several tests, each of which has its own [`Stopwatch`].
+pub async fn take_untimed(clusters: usize) -> Room {
     let wanted = u32::try_from(clusters.min(CAPACITY.all)).unwrap_or(u32::MAX);
     // It fails only when the semaphore is closed, which nobody does.
     let permits = Arc::clone(&CAPACITY.free).acquire_many_owned(wanted).await.ok();
-    Room { clusters, since: Instant::now(), _permits: permits }
+    Room { stopwatch: None, _permits: permits }
 }
 
 /// Waits for a turn to start a cluster. A start takes a core for four seconds: a dozen at once would end no sooner, and

@@ -218,6 +218,8 @@ async fn hub_config(config: &Config) -> Result<kube::Config, Error> {
     hub.connect_timeout = Some(HUB_CONNECT_DEADLINE);
     hub.read_timeout = Some(HUB_READ_DEADLINE);
     hub.write_timeout = Some(HUB_READ_DEADLINE);
+    // Otherwise the idle time of a pooled connection counts against the next answer.
+    hub.reset_reader_on_write = true;
     Ok(hub)
 }
 

@@ -45,7 +45,8 @@ impl Controller {
         Self { id, url, agents_url, slot }
     }
 
-    fn configuration(&self) -> Result<String> {
+    /// The text of its configuration, as its pod has it.
+    pub(super) fn configuration(&self) -> Result<String> {
         disk::read(&self.slot.file(CONFIGURATION.1).join(CONFIGURATION.0))
     }
 }

@@ -2,12 +2,12 @@
 
 use crate::common::story::decisions;
 use crate::common::{
-    EAST, V1, V2, V3, WEST, apply, assert_fails, checkouts, controllers, down, eventually, kubectl, meddle,
-    members_with, rollout, until_described, until_image, until_phase, until_rolled_out, until_run, until_waiting, up,
+    EAST, V1, V2, V3, WEST, apply, assert_fails, checkouts, controllers, eventually, kubectl, meddle, members_with,
+    rollout, shared, until_described, until_image, until_phase, until_rolled_out, until_run, until_waiting,
 };
 use crds::{ActionOutcome, Phase, RolloutAction, RolloutHistory, RunOutcome};
-use e2e::harness::{CHECKOUT, TestFolder};
-use e2e::playground::{Options, Playground};
+use e2e::harness::CHECKOUT;
+use e2e::playground::Playground;
 use kube::Api;
 use kube::api::ListParams;
 
@@ -50,24 +50,23 @@ fn manifest(image: &str, soak: u32) -> String {
     rollout(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), image, &strategy)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_44_people_approve_abort_and_retry_a_run_as_far_as_they_may() {
-    let folder = TestFolder::new("actions").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 1).named(&[EAST, WEST])).await;
-    playground.kubectl().apply_server_side(PEOPLE).await.unwrap();
-    // What the first one runs is its own.
-    meddle(&playground, EAST, V3).await;
-    until_image(&playground, EAST, V3).await;
-    until_rolled_out(&playground, Some(EAST), CHECKOUT).await;
+#[test]
+fn semantics_44_people_approve_abort_and_retry_a_run_as_far_as_they_may() {
+    shared::TWO.run(async |playground| {
+        playground.kubectl().apply_server_side(PEOPLE).await.unwrap();
+        // What the first one runs is its own.
+        meddle(playground, EAST, V3).await;
+        until_image(playground, EAST, V3).await;
+        until_rolled_out(playground, Some(EAST), CHECKOUT).await;
 
-    apply(&playground, &manifest(V2, 3600)).await;
-    semantics_09_a_step_waits_for_a_person(&playground).await;
-    who_may_not_is_refused(&playground).await;
-    who_may_approves(&playground).await;
-    an_abort_takes_each_member_back_to_its_own_image(&playground).await;
-    a_retry_after_the_repair_succeeds(&playground).await;
-    semantics_06_and_48_undo_goes_back_to_what_the_history_tells(&playground).await;
-    down(playground).await;
+        apply(playground, &manifest(V2, 3600)).await;
+        semantics_09_a_step_waits_for_a_person(playground).await;
+        who_may_not_is_refused(playground).await;
+        who_may_approves(playground).await;
+        an_abort_takes_each_member_back_to_its_own_image(playground).await;
+        a_retry_after_the_repair_succeeds(playground).await;
+        semantics_06_and_48_undo_goes_back_to_what_the_history_tells(playground).await;
+    });
 }
 
 async fn semantics_09_a_step_waits_for_a_person(playground: &Playground) {
@@ -227,31 +226,29 @@ async fn retry(playground: &Playground, why: &str) {
     assert!(said.contains("done: revision "), "{said}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_44_a_leader_that_dies_over_an_action_leaves_it_to_the_next_and_it_is_applied_once() {
-    let folder = TestFolder::new("actions-leader").unwrap();
-    let options = Options::new(folder.path().join("playground"), 2, 3).named(&[EAST, WEST]);
-    let playground = up(Options { faults: true, ..options }).await;
-    apply(&playground, &manifest(V2, 3600)).await;
-    until_waiting(&playground, ROLLOUT, "Approval").await;
-    // It is decided and not committed.
-    the_leader_dies(&playground, "decide", &["approve", ROLLOUT]).await;
-    until_waiting(&playground, ROLLOUT, "Soak").await;
-    assert_eq!(told(&playground, "Approved").await, 1);
-    assert_eq!(told(&playground, "ApprovalRequired").await, 1);
-    // It is committed, and the hub was not told.
-    the_leader_dies(&playground, "publish", &["abort", ROLLOUT, "--why", "a test"]).await;
-    until_phase(&playground, ROLLOUT, Phase::RolledBack).await;
-    assert_eq!(told(&playground, "Aborted").await, 1);
-    eventually("both actions to have an outcome", || async {
-        let all = actions(&playground).await;
-        let outcomes: Vec<_> = all.iter().map(|action| action.status.clone().unwrap_or_default().outcome).collect();
-        Ok(if outcomes == [ActionOutcome::Applied; 2] { Ok(()) } else { Err(format!("{outcomes:?}")) })
-    })
-    .await;
-    let images: Vec<_> = checkouts(&playground).await.into_iter().map(|(_, image, _)| image).collect();
-    assert_eq!(images, [V1, V1]);
-    down(playground).await;
+#[test]
+fn semantics_44_a_leader_that_dies_over_an_action_leaves_it_to_the_next_and_it_is_applied_once() {
+    shared::REPLICATED.run(async |playground| {
+        apply(playground, &manifest(V2, 3600)).await;
+        until_waiting(playground, ROLLOUT, "Approval").await;
+        // It is decided and not committed.
+        the_leader_dies(playground, "decide", &["approve", ROLLOUT]).await;
+        until_waiting(playground, ROLLOUT, "Soak").await;
+        assert_eq!(told(playground, "Approved").await, 1);
+        assert_eq!(told(playground, "ApprovalRequired").await, 1);
+        // It is committed, and the hub was not told.
+        the_leader_dies(playground, "publish", &["abort", ROLLOUT, "--why", "a test"]).await;
+        until_phase(playground, ROLLOUT, Phase::RolledBack).await;
+        assert_eq!(told(playground, "Aborted").await, 1);
+        eventually("both actions to have an outcome", || async {
+            let all = actions(playground).await;
+            let outcomes: Vec<_> = all.iter().map(|action| action.status.clone().unwrap_or_default().outcome).collect();
+            Ok(if outcomes == [ActionOutcome::Applied; 2] { Ok(()) } else { Err(format!("{outcomes:?}")) })
+        })
+        .await;
+        let images: Vec<_> = checkouts(playground).await.into_iter().map(|(_, image, _)| image).collect();
+        assert_eq!(images, [V1, V1]);
+    });
 }
 
 /// The leader dies at that stage of taking the action up, which is the next thing that happens.

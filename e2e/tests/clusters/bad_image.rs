@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::{V1, apply, checkouts, down, meddle, rollout, until_phase, until_rolled_out, up};
+use crate::common::{V1, apply, checkouts, meddle, rollout, shared, until_phase, until_rolled_out};
 use crds::{ClusterScopeRolloutStatus, Phase, millis_from_time};
-use e2e::harness::{CHECKOUT, Sampler, TestFolder};
-use e2e::playground::{Options, Playground};
+use e2e::harness::{CHECKOUT, Sampler};
+use e2e::playground::Playground;
 
 /// An image whose pods never become ready.
 const BAD: &str = "registry.example.com/checkout:never-ready";
@@ -16,15 +16,14 @@ const DEADLINE_SECONDS: i64 = 8;
 /// Image and generation of each member, by name. (Names sort member-1, member-10, member-2.)
 type Fleet = Vec<(String, String, i64)>;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_12_28_29_a_bad_image_touches_few_of_ten_and_leaves_everybody_where_they_were() {
-    let folder = TestFolder::new("bad").unwrap();
-    let playground = up(Options::new(folder.path(), 10, 1)).await;
-    at_ten_percent_one_member_is_touched_and_back_within_its_deadline(&playground).await;
-    members_with_images_of_their_own_each_return_to_it(&playground).await;
-    strict_tolerance_touches_one_more_than_may_fail(&playground).await;
-    soft_tolerance_touches_no_more_than_may_fail_and_are_in_flux(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_12_28_29_a_bad_image_touches_few_of_ten_and_leaves_everybody_where_they_were() {
+    shared::TEN.run(async |playground| {
+        at_ten_percent_one_member_is_touched_and_back_within_its_deadline(playground).await;
+        members_with_images_of_their_own_each_return_to_it(playground).await;
+        strict_tolerance_touches_one_more_than_may_fail(playground).await;
+        soft_tolerance_touches_no_more_than_may_fail_and_are_in_flux(playground).await;
+    });
 }
 
 async fn at_ten_percent_one_member_is_touched_and_back_within_its_deadline(playground: &Playground) {

@@ -2,11 +2,10 @@
 //! comes over all members at once holds the run.
 
 use crate::common::{
-    CANARY, V2, apply, checkouts, down, members_with, rollout, until_described, until_phase, until_waiting, up,
+    CANARY, V2, apply, checkouts, members_with, rollout, shared, until_described, until_phase, until_waiting,
 };
 use crds::{Phase, Verdict};
-use e2e::harness::TestFolder;
-use e2e::playground::{EVERYBODY, Options, Playground, Rule};
+use e2e::playground::{EVERYBODY, Playground, Rule};
 
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// 99.55 % of its requests succeed where 99.99 % did before: 0.4 points less, and more than the minimum of 99.5 %.
@@ -22,14 +21,13 @@ fn checkout(image: &str) -> String {
     rollout("checkout", &targets, image, strategy)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn updated_members_are_judged_against_those_that_are_not_updated_yet() {
-    let folder = TestFolder::new("compare").unwrap();
-    let playground = up(Options::new(folder.path(), 3, 3).named(&MEMBERS).with_prometheus()).await;
-    playground.shape_traffic(&[(EVERYBODY, USUAL)]).unwrap();
-    a_revision_that_makes_things_worse_goes_back_although_it_is_above_the_minimum(&playground).await;
-    when_all_members_degrade_at_once_the_run_holds_and_goes_on_by_itself(&playground).await;
-    down(playground).await;
+#[test]
+fn updated_members_are_judged_against_those_that_are_not_updated_yet() {
+    shared::MEASURED_THREE.run(async |playground| {
+        playground.shape_traffic(&[(EVERYBODY, USUAL)]).unwrap();
+        a_revision_that_makes_things_worse_goes_back_although_it_is_above_the_minimum(playground).await;
+        when_all_members_degrade_at_once_the_run_holds_and_goes_on_by_itself(playground).await;
+    });
 }
 
 async fn a_revision_that_makes_things_worse_goes_back_although_it_is_above_the_minimum(playground: &Playground) {

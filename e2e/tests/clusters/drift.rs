@@ -2,13 +2,12 @@
 //! it again and again gets their way, and their name in the story.
 
 use crate::common::{
-    BAD, CANARY, V1, V2, V3, WEST, apply, assignment, checkouts, down, eventually, kubectl, meddle, members_with, on,
-    rollout, until, until_described, until_image, until_phase, until_run, until_waiting, up,
+    BAD, CANARY, V1, V2, V3, WEST, apply, assignment, checkouts, eventually, kubectl, meddle, members_with, on,
+    rollout, shared, until, until_described, until_image, until_phase, until_run, until_waiting,
 };
 use crate::fields::{KUSTOMIZATIONS, define};
 use crds::{Intent, OnDrift, Phase, RolloutAssignment, images_hash};
-use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 use serde_json::json;
 
 /// Never ready either, so that nobody is healthy before the third change.
@@ -22,18 +21,17 @@ fn checkout(image: &str, deadline_seconds: u32) -> String {
     rollout("checkout", &targets, image, &strategy)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_22_drift_is_repaired_or_reported_and_whoever_insists_is_named() {
-    let folder = TestFolder::new("drift").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 1).named(&[CANARY, WEST])).await;
-    apply(&playground, &checkout(V2, 60)).await;
-    until_phase(&playground, "checkout", Phase::Succeeded).await;
-    after_the_success_it_is_repaired(&playground).await;
-    without_enforce_it_is_reported(&playground).await;
-    after_a_rollback_it_is_reported(&playground).await;
-    who_insists_makes_the_member_fail(&playground).await;
-    what_git_brings_back_is_not_fought_for(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_22_drift_is_repaired_or_reported_and_whoever_insists_is_named() {
+    shared::TWO.run(async |playground| {
+        apply(playground, &checkout(V2, 60)).await;
+        until_phase(playground, "checkout", Phase::Succeeded).await;
+        after_the_success_it_is_repaired(playground).await;
+        without_enforce_it_is_reported(playground).await;
+        after_a_rollback_it_is_reported(playground).await;
+        who_insists_makes_the_member_fail(playground).await;
+        what_git_brings_back_is_not_fought_for(playground).await;
+    });
 }
 
 async fn after_the_success_it_is_repaired(playground: &Playground) {

@@ -7,13 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{
-    CANARY, WEST, apply, down, eventually, kubectl, rollout_of, until, until_phase, until_waiting, up,
-};
+use crate::common::{CANARY, WEST, apply, eventually, kubectl, rollout_of, shared, until, until_phase, until_waiting};
 use crds::Phase;
-use e2e::harness::TestFolder;
 use e2e::kubectl::Kubectl;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client};
@@ -116,21 +113,18 @@ pub(crate) async fn define(kubectl: &Kubectl, kinds: &[Kind]) {
     kubectl.await_resources(&kinds.iter().map(|(_, _, plural)| *plural).collect::<Vec<_>>()).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_14_fields_of_other_projects_objects_go_out_and_come_back() {
-    let folder = TestFolder::new("fields").unwrap();
-    let rules = json!([{"apiGroups": ["argoproj.io", "apps.kruise.io"], "resources": ["applications", "clonesets"]}]);
-    let options = Options::new(folder.path(), 2, 1).named(&[CANARY, WEST]).with_manifests("shop", rules);
-    let playground = up(options).await;
-    for (member, tag) in [(CANARY, "v1"), (WEST, "v0")] {
-        let kubectl = kubectl(&playground, member);
-        define(&kubectl, &[APPLICATIONS, CLONE_SETS, KUSTOMIZATIONS]).await;
-        let both = json!({"apiVersion": "v1", "kind": "List", "items": [application(tag), clone_set()]});
-        kubectl.apply_server_side(&both.to_string()).await.unwrap();
-    }
-    an_application_is_waited_for_and_each_goes_back_to_its_own(&playground).await;
-    a_list_that_is_taken_as_a_whole_keeps_its_other_elements(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_14_fields_of_other_projects_objects_go_out_and_come_back() {
+    shared::TWO.run(async |playground| {
+        for (member, tag) in [(CANARY, "v1"), (WEST, "v0")] {
+            let kubectl = kubectl(playground, member);
+            define(&kubectl, &[APPLICATIONS, CLONE_SETS, KUSTOMIZATIONS]).await;
+            let both = json!({"apiVersion": "v1", "kind": "List", "items": [application(tag), clone_set()]});
+            kubectl.apply_server_side(&both.to_string()).await.unwrap();
+        }
+        an_application_is_waited_for_and_each_goes_back_to_its_own(playground).await;
+        a_list_that_is_taken_as_a_whole_keeps_its_other_elements(playground).await;
+    });
 }
 
 async fn an_application_is_waited_for_and_each_goes_back_to_its_own(playground: &Playground) {

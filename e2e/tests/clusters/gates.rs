@@ -1,12 +1,11 @@
 //! Metric gates on a real Prometheus that scrapes simulated traffic: who passes, who goes back, and who holds.
 
 use crate::common::{
-    CANARY, V2, apply, assert_fails, assert_says, assert_there_and_back, checkouts, controllers, down, members_with,
-    rollout, status, until, until_described, until_phase, until_waiting, up,
+    CANARY, V2, apply, assert_fails, assert_says, assert_there_and_back, checkouts, controllers, members_with, rollout,
+    shared, status, until, until_described, until_phase, until_waiting,
 };
 use crds::{GateStatus, Phase, PlanAnswer, Verdict};
-use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground, Rule};
+use e2e::playground::{Playground, Rule};
 
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// One in a thousand of its requests fails: 99.9 % succeed.
@@ -25,20 +24,19 @@ fn image(tag: &str) -> String {
     format!("registry.example.com/checkout:{tag}")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_23_to_29_a_pause_passes_on_evidence_alone() {
-    let folder = TestFolder::new("gates").unwrap();
-    let playground = up(Options::new(folder.path(), 3, 3).named(&MEMBERS).with_prometheus()).await;
-    what_cannot_be_measured_is_said_before_anything_is_touched(&playground).await;
-    a_good_image_passes(&playground).await;
-    a_lossy_image_goes_back_by_itself(&playground).await;
-    what_agents_measure_themselves_passes_and_fails(&playground).await;
-    what_fails_in_the_background_goes_back_in_the_middle_of_a_wave(&playground).await;
-    without_traffic_it_holds(&playground).await;
-    a_prometheus_that_is_away_neither_passes_nor_fails(&playground).await;
-    a_leader_that_dies_in_a_pause_takes_no_measurement_with_it(&playground).await;
-    a_plan_tells_what_would_be_done_and_how_its_gates_would_have_done(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_23_to_29_a_pause_passes_on_evidence_alone() {
+    shared::MEASURED_THREE.run(async |playground| {
+        what_cannot_be_measured_is_said_before_anything_is_touched(playground).await;
+        a_good_image_passes(playground).await;
+        a_lossy_image_goes_back_by_itself(playground).await;
+        what_agents_measure_themselves_passes_and_fails(playground).await;
+        what_fails_in_the_background_goes_back_in_the_middle_of_a_wave(playground).await;
+        without_traffic_it_holds(playground).await;
+        a_prometheus_that_is_away_neither_passes_nor_fails(playground).await;
+        a_leader_that_dies_in_a_pause_takes_no_measurement_with_it(playground).await;
+        a_plan_tells_what_would_be_done_and_how_its_gates_would_have_done(playground).await;
+    });
 }
 
 async fn what_cannot_be_measured_is_said_before_anything_is_touched(playground: &Playground) {

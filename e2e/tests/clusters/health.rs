@@ -2,13 +2,11 @@
 //! Jobs.
 
 use crate::common::{
-    CANARY, WEST, apply, down, eventually, kubectl, on, rollout_of, status, until_phase, until_run, until_waiting, up,
+    CANARY, WEST, apply, eventually, kubectl, on, rollout_of, shared, status, until_phase, until_run, until_waiting,
 };
 use crds::{DeadlineState, Phase, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus};
-use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 use kube::Api;
-use serde_json::json;
 
 /// An admission webhook whose server is gone, as after a half-removed operator.
 const DEAD_WEBHOOK: &str = r#"
@@ -99,33 +97,26 @@ async fn until_cause(playground: &Playground, rollout: &str, words: &[&str]) -> 
     until_said(playground, (CANARY, rollout), &format!("{words:?}"), names).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn health_means_that_it_works_and_says_why_not() {
-    let folder = TestFolder::new("health").unwrap();
-    let rules = json!([
-        {"apiGroups": [""], "resources": ["configmaps"]},
-        {"apiGroups": ["batch"], "resources": ["jobs"]},
-    ]);
-    let mut options = Options::new(folder.path(), 2, 1).named(&[CANARY, WEST]).with_manifests("shop", rules);
-    options.nodes = 3;
-    let playground = up(options).await;
-    for member in [CANARY, WEST] {
-        kubectl(&playground, member)
-            .apply_server_side(&format!("{LOCKED}---\n{}", config("banner", "old")))
-            .await
-            .unwrap();
-        on(&playground, member, &["rollout", "status", "-n", "locked", "deployment/web"]).await;
-    }
-    // They are about different objects, so all wait at once.
-    tokio::join!(
-        an_error_that_lasts_is_said_while_it_lasts(&playground),
-        pods_that_are_forbidden_say_by_whom(&playground),
-        a_dead_node_holds_its_member_and_fails_nobody(&playground),
-        a_job_whose_pods_never_start_fails_at_its_deadline(&playground),
-    );
-    a_refusal_keeps_its_useful_end(&playground).await;
-    a_job_that_is_gone_after_it_was_complete_is_done(&playground).await;
-    down(playground).await;
+#[test]
+fn health_means_that_it_works_and_says_why_not() {
+    shared::TWO.run(async |playground| {
+        for member in [CANARY, WEST] {
+            kubectl(playground, member)
+                .apply_server_side(&format!("{LOCKED}---\n{}", config("banner", "old")))
+                .await
+                .unwrap();
+            on(playground, member, &["rollout", "status", "-n", "locked", "deployment/web"]).await;
+        }
+        // They are about different objects, so all wait at once.
+        tokio::join!(
+            an_error_that_lasts_is_said_while_it_lasts(playground),
+            pods_that_are_forbidden_say_by_whom(playground),
+            a_dead_node_holds_its_member_and_fails_nobody(playground),
+            a_job_whose_pods_never_start_fails_at_its_deadline(playground),
+        );
+        a_refusal_keeps_its_useful_end(playground).await;
+        a_job_that_is_gone_after_it_was_complete_is_done(playground).await;
+    });
 }
 
 async fn an_error_that_lasts_is_said_while_it_lasts(playground: &Playground) {

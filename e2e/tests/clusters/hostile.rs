@@ -3,13 +3,12 @@
 
 use crate::common::controllers::epoch;
 use crate::common::{
-    EAST, V2, V3, WEST, apply, down, eventually, kubectl, members_with, rollout, until_described, until_phase,
-    until_printed, until_waiting, up,
+    EAST, V2, V3, WEST, apply, eventually, kubectl, members_with, rollout, shared, until_described, until_phase,
+    until_printed, until_waiting,
 };
 use crds::{ClusterScopeRollout, Fence, Phase, Report, Reports, RolloutAssignmentStatus};
-use e2e::harness::TestFolder;
 use e2e::pki::MEMBER_ORGANIZATION;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 use jiff::Timestamp;
 use kube::Api;
 use reqwest::{Client, StatusCode};
@@ -34,37 +33,36 @@ pub(crate) fn deep() -> String {
     OBJECT.replace(r#""x""#, &format!("{}1{}", r#"{"a": "#.repeat(130), "}".repeat(130)))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_one_person_writes_or_one_member_says_harms_nobody_else() {
-    let folder = TestFolder::new("hostile").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 3).named(&[EAST, WEST])).await;
-    let pids = pids(&playground);
-    bad_rollouts_are_invalid(&playground).await;
-    apply(&playground, &checkout(3600)).await;
-    until_waiting(&playground, "checkout", "Pause").await;
-    let table = playground.plugin().ok(&["get"]).await.unwrap();
-    assert!(table.contains("checkout") && table.contains("poison-new"), "{table}");
-    assert_eq!(self::pids(&playground), pids, "a controller has ended");
+#[test]
+fn what_one_person_writes_or_one_member_says_harms_nobody_else() {
+    shared::REPLICATED.run(async |playground| {
+        let pids = pids(playground);
+        bad_rollouts_are_invalid(playground).await;
+        apply(playground, &checkout(3600)).await;
+        until_waiting(playground, "checkout", "Pause").await;
+        let table = playground.plugin().ok(&["get"]).await.unwrap();
+        assert!(table.contains("checkout") && table.contains("poison-new"), "{table}");
+        assert_eq!(self::pids(playground), pids, "a controller has ended");
 
-    // Whoever leads after that has read everything anew.
-    for (id, _) in playground.controllers() {
-        playground.stop_part(&id).await.unwrap();
-        playground.start_part(&id).await.unwrap();
-    }
-    let before = epoch(&playground).await;
-    let [east, west] = [EAST, WEST].map(|name| Member::of(&playground, name));
-    assert_eq!(east.tell("made-up", "made-up", i64::MAX).await, StatusCode::UNPROCESSABLE_ENTITY);
-    assert_eq!(east.tell("made-up", "made-up", later()).await, StatusCode::NO_CONTENT);
-    apply(&playground, &checkout(1)).await;
-    let done = until_phase(&playground, "checkout", Phase::Succeeded).await;
-    assert_eq!((done.run, members_with(&playground, V2).await.len()), (1, 2));
-    for (name, _) in BAD {
-        playground.kubectl().ok(&["delete", "csro", name, "--wait=true", "--timeout=60s"]).await.unwrap();
-    }
-    assert_eq!(epoch(&playground).await, before, "an order that nobody gave has raised the epoch");
-    a_member_that_makes_an_order_up_stops_alone(&playground, [&east, &west]).await;
-    a_poisoned_member_is_healed_by_hand(&playground).await;
-    down(playground).await;
+        // Whoever leads after that has read everything anew.
+        for (id, _) in playground.controllers() {
+            playground.stop_part(&id).await.unwrap();
+            playground.start_part(&id).await.unwrap();
+        }
+        let before = epoch(playground).await;
+        let [east, west] = [EAST, WEST].map(|name| Member::of(playground, name));
+        assert_eq!(east.tell("made-up", "made-up", i64::MAX).await, StatusCode::UNPROCESSABLE_ENTITY);
+        assert_eq!(east.tell("made-up", "made-up", later()).await, StatusCode::NO_CONTENT);
+        apply(playground, &checkout(1)).await;
+        let done = until_phase(playground, "checkout", Phase::Succeeded).await;
+        assert_eq!((done.run, members_with(playground, V2).await.len()), (1, 2));
+        for (name, _) in BAD {
+            playground.kubectl().ok(&["delete", "csro", name, "--wait=true", "--timeout=60s"]).await.unwrap();
+        }
+        assert_eq!(epoch(playground).await, before, "an order that nobody gave has raised the epoch");
+        a_member_that_makes_an_order_up_stops_alone(playground, [&east, &west]).await;
+        a_poisoned_member_is_healed_by_hand(playground).await;
+    });
 }
 
 /// Two are written so; two were good, and have the controllers' finalizer, when they are made so.

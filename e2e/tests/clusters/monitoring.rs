@@ -7,13 +7,13 @@ use std::path::Path;
 use crds::Phase;
 use e2e::assets::{Assets, Program};
 use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground, charts};
+use e2e::playground::{Playground, charts};
 use e2e::progress::Progress;
 use e2e::prometheus::{Prometheus, Setup};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::common::{V2, apply, down, eventually, rollout, until_phase, up};
+use crate::common::{V2, apply, eventually, rollout, shared, until_phase};
 use crate::hostile::deep;
 
 /// The rules and the board's queries, as the hub's chart renders them for the Prometheus Operator and for Grafana.
@@ -46,9 +46,10 @@ fn metrics_in(rules: &Value, queries: &[String]) -> BTreeSet<String> {
     words.filter(|word| prefixes.iter().any(|of| word.starts_with(of))).map(str::to_owned).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_alert_fires_for_its_reason_and_each_query_has_an_answer() {
-    let programs = [&Program::CLUSTERS[..], &[Program::Prometheus, Program::Promtool]].concat();
+#[test]
+fn each_alert_fires_for_its_reason_and_each_query_has_an_answer() {
+    shared::MEASURED_TWO.run(async |playground| {
+let programs = [&Program::CLUSTERS[..], &[Program::Prometheus, Program::Promtool]].concat();
     let assets = Assets::ensure(&programs, &Progress::stderr()).await.unwrap();
     let (rendered, folder) = (Rendered::of(&assets).await, TestFolder::new("monitoring").unwrap());
     promtool(&assets, (&rendered.rules, include_str!("monitoring/rules_test.yaml")), folder.path()).await;
@@ -56,8 +57,7 @@ async fn each_alert_fires_for_its_reason_and_each_query_has_an_answer() {
     let rules = objects.iter().find(|object| object["kind"] == "PrometheusRule").unwrap();
     promtool(&assets, (&rules["spec"], include_str!("monitoring/agent_rules_test.yaml")), folder.path()).await;
 
-    let playground = up(Options::new(folder.path().join("fleet"), 2, 1).with_prometheus()).await;
-    board(&assets, &playground, &rendered, folder.path()).await;
+    board(&assets, playground, &rendered, folder.path()).await;
     let unreadable = format!(
         r#"{{"apiVersion": "rollout.example.com/v1alpha1", "kind": "ClusterScopeRollout", "metadata": {{"name": "deep"}},
             "spec": {{"targetClusters": ["member-1"], "rolloutStrategy": {{"canary": {{"steps": [{{"setWeight": 100}}]}}}}, {}}}}}"#,
@@ -65,9 +65,9 @@ async fn each_alert_fires_for_its_reason_and_each_query_has_an_answer() {
     );
     playground.kubectl().ok_with_input(&["create", "-f", "-"], &unreadable).await.unwrap();
     let (hub, member) = (metrics_in(&rendered.rules, &rendered.queries), metrics_in(&rules["spec"], &[]));
-    until_there_is_each(&playground, "controller-1", &hub).await;
-    until_there_is_each(&playground, "member-1/agent", &member).await;
-    down(playground).await;
+    until_there_is_each(playground, "controller-1", &hub).await;
+    until_there_is_each(playground, "member-1/agent", &member).await;
+});
 }
 
 /// Checks the rules of a chart, and runs their tests.

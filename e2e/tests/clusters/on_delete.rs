@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::{
-    apply, down, eventually, on, rollout_of, status, until_described, until_phase, until_rolled_out, until_run,
-    until_waiting, up,
+    apply, eventually, on, rollout_of, shared, status, until_described, until_phase, until_rolled_out, until_run,
+    until_waiting,
 };
 use crds::Phase;
 use e2e::cluster_client::WorkloadView;
-use e2e::harness::{LEDGER, TestFolder, views};
-use e2e::playground::{Options, Playground};
+use e2e::harness::{LEDGER, views};
+use e2e::playground::Playground;
 
-const MEMBER: &str = "member-1";
+const MEMBER: &str = crate::common::EAST;
 const V1: &str = "registry.example.com/ledger:v1";
 const V2: &str = "registry.example.com/ledger:v2";
 const V3: &str = "registry.example.com/ledger:v3";
@@ -21,16 +21,15 @@ const BAD: &str = "registry.example.com/ledger:never-ready";
 /// busy.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_18_with_on_delete_a_member_waits_for_its_owner_and_with_a_partition_it_is_partial() {
-    let folder = TestFolder::new("on-delete").unwrap();
-    let playground = up(Options::new(folder.path(), 1, 1)).await;
-    patch(&playground, r#"{"spec":{"replicas":3,"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}"#).await;
-    until_ledger(&playground, "three pods", |view| view.desired == 3 && view.is_rolled_out()).await;
-    it_waits_for_the_owner_longer_than_its_deadline_and_succeeds_when_all_pods_are_deleted(&playground).await;
-    a_pod_that_never_becomes_ready_fails_and_is_the_only_one_that_the_agent_deletes(&playground).await;
-    with_a_partition_the_run_succeeds_and_says_that_the_member_is_partial(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_18_with_on_delete_a_member_waits_for_its_owner_and_with_a_partition_it_is_partial() {
+    shared::TWO.run(async |playground| {
+        patch(playground, r#"{"spec":{"replicas":3,"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}"#).await;
+        until_ledger(playground, "three pods", |view| view.desired == 3 && view.is_rolled_out()).await;
+        it_waits_for_the_owner_longer_than_its_deadline_and_succeeds_when_all_pods_are_deleted(playground).await;
+        a_pod_that_never_becomes_ready_fails_and_is_the_only_one_that_the_agent_deletes(playground).await;
+        with_a_partition_the_run_succeeds_and_says_that_the_member_is_partial(playground).await;
+    });
 }
 
 async fn until_answer(playground: &Playground, wanted: &str) {
@@ -50,7 +49,7 @@ async fn it_waits_for_the_owner_longer_than_its_deadline_and_succeeds_when_all_p
     apply(playground, &ledger(V2)).await;
     let waits = until_waiting(playground, "ledger", "PodDeletionByOwner").await;
     let message = waits.waiting_on.unwrap().message;
-    assert!(message.contains("member-1 (PodDeletionByOwner: 0 of 3 pods updated, 3 available;"), "{message}");
+    assert!(message.contains("prod-us-east (PodDeletionByOwner: 0 of 3 pods updated, 3 available;"), "{message}");
     assert_eq!(waits.phase, Some(Phase::Holding));
     let states: Vec<&str> = waits.clusters.iter().map(|cluster| cluster.state.as_str()).collect();
     assert_eq!(states, ["PodDeletionByOwner"]);
@@ -101,7 +100,8 @@ async fn with_a_partition_the_run_succeeds_and_says_that_the_member_is_partial(p
     apply(playground, &ledger(V3)).await;
     let done = until_run(playground, "ledger", 3, Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.partial, done.healthy_summary.as_str()), (1, 1, "1/1 (1 partial)"));
-    let words = ["1 partial, as a partition keeps pods of an older template there: member-1", "partial, partition 2"];
+    let words =
+        ["1 partial, as a partition keeps pods of an older template there: prod-us-east", "partial, partition 2"];
     until_described(playground, "ledger", &words).await;
     let after = pods(playground).await;
     for name in ["ledger-0", "ledger-1"] {

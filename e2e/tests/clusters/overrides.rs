@@ -1,12 +1,11 @@
 //! Overrides: members of a region get an image of their own, in one revision with all the others.
 
 use crate::common::{
-    EAST, MARS, V1, V2, V3, WEST, apply, assert_fails, assert_says, checkouts, controllers, down, rollout, until_phase,
-    until_run, up,
+    EAST, MARS, V1, V2, V3, WEST, apply, assert_fails, assert_says, checkouts, controllers, rollout, shared,
+    until_phase, until_run,
 };
 use crds::{Phase, PlanAnswer};
-use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 
 const ROLLOUT: &str = "checkout";
 const OWN: &str = "mirror.example.com/checkout:v2";
@@ -31,36 +30,35 @@ async fn assert_images(playground: &Playground, others: &str, mars: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_02_some_members_get_images_of_their_own_in_one_revision_with_all_others() {
-    let folder = TestFolder::new("overrides").unwrap();
-    let playground = up(Options::new(folder.path(), 3, 1).named(&[EAST, WEST, MARS])).await;
-    what_cannot_be_meant_is_refused(&playground).await;
-    the_plan_shows_who_gets_what(&playground).await;
-    apply(&playground, &manifest(V2, &for_mars(OWN))).await;
-    let first = until_phase(&playground, ROLLOUT, Phase::Succeeded).await;
-    assert_eq!((first.run, first.counts.healthy), (1, 3));
-    assert_images(&playground, V2, OWN).await;
+#[test]
+fn semantics_02_some_members_get_images_of_their_own_in_one_revision_with_all_others() {
+    shared::THREE.run(async |playground| {
+        what_cannot_be_meant_is_refused(playground).await;
+        the_plan_shows_who_gets_what(playground).await;
+        apply(playground, &manifest(V2, &for_mars(OWN))).await;
+        let first = until_phase(playground, ROLLOUT, Phase::Succeeded).await;
+        assert_eq!((first.run, first.counts.healthy), (1, 3));
+        assert_images(playground, V2, OWN).await;
 
-    // Another override is another payload, and one that is bad goes back to what each had.
-    let bad = for_mars("mirror.example.com/checkout:never-ready-2");
-    apply(&playground, &manifest(V2, &bad).replace("maxConcurrency: 3", "progressDeadlineSeconds: 10")).await;
-    let refused = until_phase(&playground, ROLLOUT, Phase::RolledBack).await;
-    assert_eq!((refused.run, refused.accepted_revision), (2, first.revision.clone()));
-    assert_images(&playground, V2, OWN).await;
-    apply(&playground, &manifest(V3, "[]")).await;
-    until_run(&playground, ROLLOUT, 3, Phase::Succeeded).await;
-    assert_images(&playground, V3, V3).await;
+        // Another override is another payload, and one that is bad goes back to what each had.
+        let bad = for_mars("mirror.example.com/checkout:never-ready-2");
+        apply(playground, &manifest(V2, &bad).replace("maxConcurrency: 3", "progressDeadlineSeconds: 10")).await;
+        let refused = until_phase(playground, ROLLOUT, Phase::RolledBack).await;
+        assert_eq!((refused.run, refused.accepted_revision), (2, first.revision.clone()));
+        assert_images(playground, V2, OWN).await;
+        apply(playground, &manifest(V3, "[]")).await;
+        until_run(playground, ROLLOUT, 3, Phase::Succeeded).await;
+        assert_images(playground, V3, V3).await;
 
-    // The way back has the override again.
-    let url = controllers::url(&playground);
-    playground.plugin().ok(&["undo", ROLLOUT, "--controller", &url]).await.unwrap();
-    let status = until_run(&playground, ROLLOUT, 4, Phase::Succeeded).await;
-    assert_eq!(status.revision, first.revision);
-    assert_images(&playground, V2, OWN).await;
-    let table = playground.plugin().ok(&["history", ROLLOUT, "--controller", &url]).await.unwrap();
-    assert!(table.contains("checkout:v2 and 1 override "), "{table}");
-    down(playground).await;
+        // The way back has the override again.
+        let url = controllers::url(playground);
+        playground.plugin().ok(&["undo", ROLLOUT, "--controller", &url]).await.unwrap();
+        let status = until_run(playground, ROLLOUT, 4, Phase::Succeeded).await;
+        assert_eq!(status.revision, first.revision);
+        assert_images(playground, V2, OWN).await;
+        let table = playground.plugin().ok(&["history", ROLLOUT, "--controller", &url]).await.unwrap();
+        assert!(table.contains("checkout:v2 and 1 override "), "{table}");
+    });
 }
 
 async fn what_cannot_be_meant_is_refused(playground: &Playground) {

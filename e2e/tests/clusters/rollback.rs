@@ -2,25 +2,24 @@
 
 use crate::common::canary::checkout;
 use crate::common::{
-    BAD, CANARY, MARS, V1, V2, V3, WEST, apply, assert_there_and_back, checkouts, down, meddle, members_with,
-    rollout_of, until, until_described, until_image, until_phase, until_rolled_out, until_waiting, up,
+    BAD, CANARY, V1, V2, V3, WEST, apply, assert_there_and_back, checkouts, meddle, members_with, rollout_of, shared,
+    until, until_described, until_image, until_phase, until_rolled_out, until_waiting,
 };
 use crds::Phase;
-use e2e::harness::{CHECKOUT, LEDGER, TestFolder, views};
-use e2e::playground::{Options, Playground};
+use e2e::harness::{CHECKOUT, LEDGER, views};
+use e2e::playground::Playground;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_28_to_33_a_bad_image_goes_back_where_it_was_and_a_good_one_goes_out_after_it() {
-    let folder = TestFolder::new("rollback").unwrap();
-    let playground = up(Options::new(folder.path(), 3, 1).named(&[CANARY, WEST, MARS])).await;
-    // What the canary runs is its own: not what the others run.
-    meddle(&playground, CANARY, V2).await;
-    until_image(&playground, CANARY, V2).await;
-    until_rolled_out(&playground, Some(CANARY), CHECKOUT).await;
-    a_bad_image_goes_back_by_itself(&playground).await;
-    the_same_payload_waits_in_quarantine(&playground).await;
-    semantics_18_a_stateful_set_gets_rid_of_pods_that_never_became_ready(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_28_to_33_a_bad_image_goes_back_where_it_was_and_a_good_one_goes_out_after_it() {
+    shared::THREE.run(async |playground| {
+        // What the canary runs is its own: not what the others run.
+        meddle(playground, CANARY, V2).await;
+        until_image(playground, CANARY, V2).await;
+        until_rolled_out(playground, Some(CANARY), CHECKOUT).await;
+        a_bad_image_goes_back_by_itself(playground).await;
+        the_same_payload_waits_in_quarantine(playground).await;
+        semantics_18_a_stateful_set_gets_rid_of_pods_that_never_became_ready(playground).await;
+    });
 }
 
 async fn a_bad_image_goes_back_by_itself(playground: &Playground) {

@@ -3,34 +3,33 @@
 use std::path::Path;
 
 use e2e::harness::TestFolder;
-use e2e::playground::Options;
 
 use crate::common::pages::{Shell, blocks};
-use crate::common::{assert_says, down, members_with, up};
+use crate::common::{assert_says, members_with, shared};
 
 /// The pages in the order in which they are read, and the tag that every member runs after each.
 const PAGES: [(&str, &str); 4] =
     [("first-rollout", "v2"), ("first-gate", "v2"), ("when-it-holds", "v4"), ("a-bad-night", "v2")];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_command_of_the_pages_about_tasks_works_as_it_is_printed() {
-    let folder = TestFolder::new("tasks").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 1).with_prometheus()).await;
-    let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/tasks");
-    assert_eq!(std::fs::read_dir(&pages).unwrap().count(), PAGES.len());
-    let shell = Shell::new(folder.path(), &[playground.dir()]);
-    let mut said = String::new();
-    for (name, tag) in PAGES {
-        let page = std::fs::read_to_string(pages.join(format!("{name}.md"))).unwrap();
-        for commands in blocks(&page) {
-            said.push_str(&shell.run(commands).await);
+#[test]
+fn each_command_of_the_pages_about_tasks_works_as_it_is_printed() {
+    shared::MEASURED_TWO.run(async |playground| {
+        let folder = TestFolder::new("tasks").unwrap();
+        let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/tasks");
+        assert_eq!(std::fs::read_dir(&pages).unwrap().count(), PAGES.len());
+        let shell = Shell::new(folder.path(), &[playground.dir()]);
+        let mut said = String::new();
+        for (name, tag) in PAGES {
+            let page = std::fs::read_to_string(pages.join(format!("{name}.md"))).unwrap();
+            for commands in blocks(&page) {
+                said.push_str(&shell.run(commands).await);
+            }
+            let image = format!("registry.example.com/checkout:{tag}");
+            assert_eq!(members_with(playground, &image).await.len(), 2, "after {name}: {said}");
         }
-        let image = format!("registry.example.com/checkout:{tag}");
-        assert_eq!(members_with(&playground, &image).await.len(), 2, "after {name}: {said}");
-    }
-    assert_says(&said, &["success-rate", "exit code 1", "RolledBack", "Approval", "looked at the canary"]);
-    the_plugin_serves_terminals_and_scripts(&shell).await;
-    down(playground).await;
+        assert_says(&said, &["success-rate", "exit code 1", "RolledBack", "Approval", "looked at the canary"]);
+        the_plugin_serves_terminals_and_scripts(&shell).await;
+    });
 }
 
 async fn the_plugin_serves_terminals_and_scripts(shell: &Shell) {

@@ -1,12 +1,11 @@
 //! Two teams on one hub: each may do everything with its own rollouts, and nothing with those of the other one.
 
 use crds::{ClusterScopeRollout, Phase, Places};
-use e2e::harness::TestFolder;
 use e2e::kubectl::{Kubectl, Output};
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 use serde_json::{Value, json};
 
-use crate::common::{V1, V2, apply, down, kubectl, rollout, until_image, until_phase, until_waiting, up};
+use crate::common::{V1, V2, apply, kubectl, rollout, shared, until_image, until_phase, until_waiting};
 
 const MEMBER: &str = "prod-us-east";
 /// The account of the controllers, and that of the agent.
@@ -70,30 +69,32 @@ fn done(output: &Output) {
     assert!(output.success, "{output:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_44_a_team_has_its_own_rollouts_and_no_others() {
-    let folder = TestFolder::new("teams").unwrap();
-    let playground = up(Options::new(folder.path(), 1, 1).named(&[MEMBER])).await;
-    let hub = playground.kubectl();
-    hub.apply_server_side(&format!("{PEOPLE}{}{}", team("ann", "shop"), team("ben", "pay"))).await.unwrap();
-    let member = kubectl(&playground, MEMBER);
-    let pay = e2e::playground::samples::workloads("v1")
-        .replace("name: shop", "name: pay")
-        .replace("namespace: shop", "namespace: pay");
-    member.apply_server_side(&pay).await.unwrap();
+#[test]
+fn semantics_44_a_team_has_its_own_rollouts_and_no_others() {
+    shared::THREE.run(async |playground| {
+        let hub = playground.kubectl();
+        hub.apply_server_side(&format!("{PEOPLE}{}{}", team("ann", "shop"), team("ben", "pay"))).await.unwrap();
+        let member = kubectl(playground, MEMBER);
+        let pay = e2e::playground::samples::workloads("v1")
+            .replace("name: shop", "name: pay")
+            .replace("namespace: shop", "namespace: pay");
+        member.apply_server_side(&pay).await.unwrap();
 
-    for (own, namespace, other) in [("ann", "shop", "ben"), ("ben", "pay", "ann")] {
-        let (name, text) = (format!("of-{own}"), guarded(&format!("of-{own}"), namespace, V2));
-        refused(&as_person(&hub, other, &["create", "-f", "-"], &text).await, &format!("on namespaces {namespace}"));
-        done(&as_person(&hub, own, &["create", "-f", "-"], &text).await);
-        until_waiting(&playground, &name, "Approval").await;
-        each_verb(&playground, &name, other, own).await;
-    }
-    until_image(&playground, MEMBER, V1).await;
-    objects_count_by_namespace_and_kind(&hub).await;
-    an_action_that_tells_of_other_places_is_refused(&playground).await;
-    accounts_do_no_more_than_they_must(&playground).await;
-    down(playground).await;
+        for (own, namespace, other) in [("ann", "shop", "ben"), ("ben", "pay", "ann")] {
+            let (name, text) = (format!("of-{own}"), guarded(&format!("of-{own}"), namespace, V2));
+            refused(
+                &as_person(&hub, other, &["create", "-f", "-"], &text).await,
+                &format!("on namespaces {namespace}"),
+            );
+            done(&as_person(&hub, own, &["create", "-f", "-"], &text).await);
+            until_waiting(playground, &name, "Approval").await;
+            each_verb(playground, &name, other, own).await;
+        }
+        until_image(playground, MEMBER, V1).await;
+        objects_count_by_namespace_and_kind(&hub).await;
+        an_action_that_tells_of_other_places_is_refused(playground).await;
+        accounts_do_no_more_than_they_must(playground).await;
+    });
 }
 
 /// Everything that can be done with a rollout: by another team it is refused, by its own it is done.

@@ -2,28 +2,26 @@
 
 use std::time::Duration;
 
-use crate::common::{V1, V2, apply, down, members_with, rollout, until_phase, up};
+use crate::common::{V1, V2, apply, members_with, rollout, shared, until_phase};
 use crds::Phase;
-use e2e::harness::{CHECKOUT, Sample, Sampler, TestFolder};
-use e2e::playground::Options;
+use e2e::harness::{CHECKOUT, Sample, Sampler};
 
 /// Pause of each step.
 const PAUSE: Duration = Duration::from_secs(6);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_09_of_ten_members_one_then_five_then_all_are_updated_and_never_more() {
-    let folder = TestFolder::new("ten").unwrap();
-    let playground = up(Options::new(folder.path(), 10, 3)).await;
-    assert_eq!(members_with(&playground, V1).await.len(), 10);
+#[test]
+fn semantics_09_of_ten_members_one_then_five_then_all_are_updated_and_never_more() {
+    shared::TEN.run(async |playground| {
+    assert_eq!(members_with(playground, V1).await.len(), 10);
     let sampler = Sampler::start(playground.member_clients().await.unwrap(), CHECKOUT);
     let strategy =
         "{maxConcurrency: 2, canary: {steps: [{setWeight: 10, pause: 6}, {setWeight: 50, pause: 6}], soakSeconds: 1}}";
     let selector = "clusterSelector: {matchExpressions: [{key: rollout.example.com/member, operator: Exists}]}";
-    apply(&playground, &rollout("ten", selector, V2, strategy)).await;
-    let done = until_phase(&playground, "ten", Phase::Succeeded).await;
+    apply(playground, &rollout("ten", selector, V2, strategy)).await;
+    let done = until_phase(playground, "ten", Phase::Succeeded).await;
     let samples = sampler.stop();
     assert_eq!((done.counts.total, done.counts.healthy, done.step), (10, 10, 3));
-    assert_eq!(members_with(&playground, V2).await.len(), 10);
+    assert_eq!(members_with(playground, V2).await.len(), 10);
 
     for (reached, next) in [(1, 2), (5, 6)] {
         let healthy = place(&samples, |sample| sample.running(V2) == reached && sample.in_flux(V2).is_empty());
@@ -43,7 +41,7 @@ async fn semantics_09_of_ten_members_one_then_five_then_all_are_updated_and_neve
         let both: Vec<_> = before.intersection(&after).collect();
         assert!(both.len() <= 2, "more than maxConcurrency in flux at once: {both:?}");
     }
-    down(playground).await;
+});
 }
 
 fn place(samples: &[Sample], wanted: impl Fn(&Sample) -> bool) -> usize {

@@ -3,12 +3,12 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::common::{
-    EAST, V1, V2, V3, WEST, apply, assert_says, checkouts, controllers, down, eventually, kubectl, meddle,
-    members_with, rollout, rollout_of, until_described, until_image, until_none_left, until_phase, until_waiting, up,
+    EAST, V1, V2, V3, WEST, apply, assert_says, checkouts, controllers, eventually, kubectl, meddle, members_with,
+    rollout, rollout_of, shared, until_described, until_image, until_none_left, until_phase, until_waiting,
 };
 use crds::{Phase, millis_from_time};
-use e2e::harness::{self, CHECKOUT, EDGE, LEDGER, TestFolder, WatchedWorkload};
-use e2e::playground::{Options, Playground};
+use e2e::harness::{self, CHECKOUT, EDGE, LEDGER, WatchedWorkload};
+use e2e::playground::Playground;
 
 /// Of the fragment's first step.
 const PAUSE_MILLIS: i64 = 20_000;
@@ -37,21 +37,18 @@ spec:
     images: {app: "registry.example.com/checkout:v2"}
 "#;
 
-/// One playground for the whole story, as bringing one up costs more than all that happens in it.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rollout_over_two_members_survives_its_leader_and_tells_its_story() {
-    let folder = TestFolder::new("two").unwrap();
-    let options = Options::new(folder.path(), 2, 3).named(&[EAST, WEST]).without_webhook(&[WEST]);
-    let playground = up(options).await;
-    what_can_not_start_says_why(&playground).await;
-    the_pause_ends_on_its_deadline_though_the_leader_is_killed(&playground).await;
-    kubectl_tells_the_story(&playground).await;
-    an_agent_without_any_controller_keeps_its_workload(&playground).await;
-    a_new_image_in_mid_run_supersedes(&playground).await;
-    deletion_changes_no_workload(&playground).await;
-    other_kinds_roll_out_too(&playground).await;
-    a_container_that_a_later_payload_does_not_name_keeps_its_image(&playground).await;
-    down(playground).await;
+#[test]
+fn a_rollout_over_two_members_survives_its_leader_and_tells_its_story() {
+    shared::REPLICATED.run(async |playground| {
+        what_can_not_start_says_why(playground).await;
+        the_pause_ends_on_its_deadline_though_the_leader_is_killed(playground).await;
+        kubectl_tells_the_story(playground).await;
+        an_agent_without_any_controller_keeps_its_workload(playground).await;
+        a_new_image_in_mid_run_supersedes(playground).await;
+        deletion_changes_no_workload(playground).await;
+        other_kinds_roll_out_too(playground).await;
+        a_container_that_a_later_payload_does_not_name_keeps_its_image(playground).await;
+    });
 }
 
 async fn what_can_not_start_says_why(playground: &Playground) {

@@ -2,18 +2,19 @@
 
 use crate::common::story::{Story, lose};
 use crate::common::{
-    V1, V2, V3, apply, checkouts, down, eventually, kubectl, members_with, on, rollout, until, until_described,
-    until_image, until_none_left, until_phase, up,
+    V1, V2, V3, apply, checkouts, eventually, kubectl, members_with, on, rollout, shared, until, until_described,
+    until_image, until_none_left, until_phase,
 };
 use crds::{ClusterScopeRolloutStatus, Phase};
-use e2e::harness::{CHECKOUT, TestFolder};
+use e2e::harness::CHECKOUT;
 use e2e::image_watch::ImageWatch;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 
 const FIRST: &str = "prod-us-east";
 const SECOND: &str = "prod-us-west";
 const THIRD: &str = "prod-mars";
-const ROLLOUT: &str = "checkout";
+/// No other test of the fleet uses this name: decisions are asked for by it.
+const ROLLOUT: &str = "unreachable";
 
 fn manifest(image: &str, steps: &str) -> String {
     let targets = format!("targetClusters: [{FIRST}, {SECOND}, {THIRD}]");
@@ -23,14 +24,13 @@ fn manifest(image: &str, steps: &str) -> String {
     rollout(ROLLOUT, &targets, image, &strategy)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_29_33_37_a_member_that_was_away_gets_what_is_accepted_and_never_what_was_rolled_back() {
-    let folder = TestFolder::new("unreachable").unwrap();
-    let playground = up(Options::new(folder.path(), 3, 1).named(&[FIRST, SECOND, THIRD])).await;
-    an_order_that_was_rolled_back_never_reaches_a_member_that_was_away(&playground).await;
-    what_is_accepted_is_owed_to_a_member_that_was_away(&playground).await;
-    a_member_that_is_away_delays_no_deletion(&playground).await;
-    down(playground).await;
+#[test]
+fn semantics_29_33_37_a_member_that_was_away_gets_what_is_accepted_and_never_what_was_rolled_back() {
+    shared::THREE.run(async |playground| {
+        an_order_that_was_rolled_back_never_reaches_a_member_that_was_away(playground).await;
+        what_is_accepted_is_owed_to_a_member_that_was_away(playground).await;
+        a_member_that_is_away_delays_no_deletion(playground).await;
+    });
 }
 
 /// The second member is told while it is away, then the third fails and all go back. Pods that nobody starts are late,

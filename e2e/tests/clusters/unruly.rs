@@ -4,15 +4,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{apply, down, members_with, rollout, until, until_described, until_phase, up};
+use crate::common::{apply, members_with, rollout, shared, until, until_described, until_phase};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use crds::{ClusterScopeRolloutStatus, Phase, Verdict};
-use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground};
+use e2e::playground::Playground;
 use tokio::net::TcpListener;
 
 const CANARY: &str = "member-1";
@@ -97,32 +96,31 @@ async fn answer(State(proxy): State<Proxy>, body: Bytes) -> Response {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn semantics_27_what_is_no_answer_neither_passes_nor_fails_is_named_and_over_by_itself() {
-    let folder = TestFolder::new("unruly").unwrap();
-    let playground = up(Options::new(folder.path(), 2, 1).with_prometheus()).await;
-    let real = playground.prometheus().unwrap().url().to_owned();
-    let (proxy, url) = Proxy::start(&real).await;
-    // A hanging server is to be given up soon; and no attempt is repeated, which would only take longer.
-    let impatient = serde_json::json!([{"name": "central", "address": url, "timeoutSeconds": 2, "retries": 0}]);
-    playground.configure(|config| config["prometheus"]["sources"] = impatient).await.unwrap();
+#[test]
+fn semantics_27_what_is_no_answer_neither_passes_nor_fails_is_named_and_over_by_itself() {
+    shared::MEASURED_TWO.run(async |playground| {
+        let real = playground.prometheus().unwrap().url().to_owned();
+        let (proxy, url) = Proxy::start(&real).await;
+        // A hanging server is to be given up soon; and no attempt is repeated, which would only take longer.
+        let impatient = serde_json::json!([{"name": "central", "address": url, "timeoutSeconds": 2, "retries": 0}]);
+        playground.configure(|config| config["prometheus"]["sources"] = impatient).await.unwrap();
 
-    apply(&playground, &checkout(NEVER_ENOUGH)).await;
-    until_found(&playground, None, "100% of ").await;
-    for (mood, verdict, words) in CASES {
-        proxy.set(mood);
-        until_found(&playground, Some(verdict), words).await;
-        if matches!(mood, Mood::Answers { status: 500, .. } | Mood::Hangs) {
-            until_described(&playground, "checkout", &["GateInconclusive", words]).await;
+        apply(playground, &checkout(NEVER_ENOUGH)).await;
+        until_found(playground, None, "100% of ").await;
+        for (mood, verdict, words) in CASES {
+            proxy.set(mood);
+            until_found(playground, Some(verdict), words).await;
+            if matches!(mood, Mood::Answers { status: 500, .. } | Mood::Hangs) {
+                until_described(playground, "checkout", &["GateInconclusive", words]).await;
+            }
+            assert_eq!(members_with(playground, IMAGE).await, [CANARY], "{mood:?} neither passes nor fails");
+            proxy.set(Mood::Well);
+            until_found(playground, None, "100% of ").await;
         }
-        assert_eq!(members_with(&playground, IMAGE).await, [CANARY], "{mood:?} neither passes nor fails");
-        proxy.set(Mood::Well);
-        until_found(&playground, None, "100% of ").await;
-    }
-    apply(&playground, &checkout("{interval: 5}")).await;
-    let done = until_phase(&playground, "checkout", Phase::Succeeded).await;
-    assert_eq!((done.counts.healthy, done.counts.failed), (2, 0));
-    down(playground).await;
+        apply(playground, &checkout("{interval: 5}")).await;
+        let done = until_phase(playground, "checkout", Phase::Succeeded).await;
+        assert_eq!((done.counts.healthy, done.counts.failed), (2, 0));
+    });
 }
 
 fn checkout(analysis: &str) -> String {

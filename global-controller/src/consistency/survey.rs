@@ -49,6 +49,7 @@ struct HeaderFacts {
     name: String,
     accepted_revision: Option<Revision>,
     decisions: u64,
+    finalizer_released: bool,
 }
 
 #[derive(Debug)]
@@ -86,8 +87,11 @@ impl Survey {
             Key::Ahead { .. } => drop(read::<Ahead>(value)?),
             Key::UploadedAssignment { .. } => drop(read::<RolloutAssignment>(value)?),
             Key::Header { uid } => {
-                let HeaderRecord { header: Header { name, decisions, accepted_revision, .. }, .. } = read(value)?;
-                self.headers.insert(uid.to_owned(), HeaderFacts { name, accepted_revision, decisions });
+                let HeaderRecord {
+                    header: Header { name, decisions, accepted_revision, finalizer_released, .. }, ..
+                } = read(value)?;
+                self.headers
+                    .insert(uid.to_owned(), HeaderFacts { name, accepted_revision, decisions, finalizer_released });
             }
             Key::Plan { uid } => {
                 read::<PlanRecord>(value)?;
@@ -271,13 +275,20 @@ impl Survey {
                 faults.push(Fault::new(subject(*number), broken));
             }
         }
-        for (uid, HeaderFacts { decisions, .. }) in &self.headers {
+        // The decisions of a spent rollout go to the journal before its header is removed, in other transactions.
+        for (uid, HeaderFacts { decisions, .. }) in self.headers.iter().filter(|(uid, _)| !self.is_spent(uid)) {
             let newest = self.decisions.get(uid).and_then(|numbers| numbers.last().copied()).unwrap_or(0);
             if newest < *decisions {
                 let broken = format!("{decisions} decisions were taken, and the record of the last is not there");
                 faults.push(Fault::new(keys::header(uid), broken));
             }
         }
+    }
+
+    /// True if the rollout is deleted and every member has forgotten it, as [`rollout_core::RolloutState::is_spent`] has it.
+    fn is_spent(&self, uid: &str) -> bool {
+        let is_released = self.headers.get(uid).is_some_and(|header| header.finalizer_released);
+        is_released && !self.records.keys().any(|(of, _)| of == uid)
     }
 }
 

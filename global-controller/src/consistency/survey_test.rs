@@ -160,6 +160,25 @@ fn a_decision_is_recorded_and_records_are_bounded() {
 }
 
 #[test]
+fn each_step_of_the_removal_of_a_spent_rollout_leaves_a_sound_store() {
+    let mut gone = vec!["assignments/", "claims/", "reports/", "rollouts/u/members/"];
+    let after = |gone: &[&str]| {
+        broken(|items| {
+            items.retain(|(key, _)| !gone.iter().any(|prefix| key.starts_with(prefix)));
+            for (_, header) in items.iter_mut().filter(|(key, _)| *key == "rollouts/u/header") {
+                (header["deleting"], header["finalizerReleased"]) = (json!(true), json!(true));
+            }
+        })
+    };
+    // In the order of the leader's transactions.
+    for prefix in ["decisions/u/", "samples/u/", "rollouts/u/payloads/", "rollouts/u/"] {
+        gone.push(prefix);
+        assert_eq!(after(&gone), [""; 0], "without {prefix}");
+    }
+    assert_eq!(after(&["decisions/u/"]).len(), 1, "a member still has the rollout");
+}
+
+#[test]
 fn a_value_that_cannot_be_read_is_named() {
     let found = with("rollouts/u/plan", "/members", json!(7));
     assert!(found[0].starts_with("rollouts/u/plan: its value can't be read: invalid type"), "{found:?}");

@@ -11,6 +11,7 @@ pub mod installed;
 pub mod pages;
 pub mod receiver;
 pub mod registry;
+pub mod shared;
 mod sound;
 pub mod story;
 

@@ -9,7 +9,7 @@
 //! allows. What an agent does in one go is one step, unless it dies in between. Numbers of fences and decisions are
 //! only ever compared, and times only with durations, so states that differ in nothing else are one (see `state`):
 //! within these bounds no run is cut short. Not in here: workloads that fall ill after they were healthy, the hub,
-//! claims of others, deletion, members that come and go; `properties.rs` draws those at random.
+//! claims of others, deletion, members that come and go; `properties` draws those at random.
 //!
 //! All of it takes one to two minutes on one core; `cargo test --release -p rollout-core --test model -- --nocapture`
 //! prints how many states there are.

@@ -1,10 +1,6 @@
 //! Whatever people, members and time do, in any order: every decision is sound (see `world/check.rs`), what a
 //! member ran first is never lost, and once all is well again every rollout comes to its end.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
-
-mod world;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{ActionKind, GateMode, Intent, ReportOutcome};
@@ -12,9 +8,9 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use rollout_core::{MemberStage, QueryAnswer, Reachability, Stage, TouchState, WaitingOn};
 
-use world::measures::{configured, of_thousand, one, silence};
-use world::stories::{config, image, name, one_of};
-use world::{Spec, World, images};
+use crate::world::measures::{configured, of_thousand, one, silence};
+use crate::world::stories::{config, image, name, one_of};
+use crate::world::{Spec, World, images};
 
 /// Something that happens to the world; members by number.
 #[derive(Clone, Debug)]

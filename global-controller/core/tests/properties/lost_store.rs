@@ -1,10 +1,6 @@
 //! The store is lost, or an older backup restored, at any point of a rollout: nobody is told anything that they were
 //! not told before until a person decides, nobody ever gets a revision that was rolled back, and all comes to an end.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
-
-mod world;
-
 use std::collections::BTreeSet;
 
 use crds::{ActionKind, Intent, Phase, Revision};
@@ -12,8 +8,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use rollout_core::{Command, Decision, Reachability};
 
-use world::stories::{config, image, name, one_of};
-use world::{Backup, Spec, World, images};
+use crate::world::stories::{config, image, name, one_of};
+use crate::world::{Backup, Spec, World, images};
 
 const MEMBERS: usize = 5;
 
