@@ -142,7 +142,7 @@ impl SharedFleet {
         let folder = TestFolder::new(self.name).unwrap();
         let runtime = Runtime::new().unwrap();
         let options = (self.options)(folder.path().join("playground"));
-        let room = runtime.block_on(room::take_untimed(1 + options.members.len()));
+        let room = runtime.block_on(room::take_shared(1 + options.members.len(), self.name));
         let playground = runtime.block_on(Playground::up(options, Progress::stderr())).unwrap();
         let fleet = Fleet { playground, _room: room };
         let baseline = Baseline::of(&fleet);
