@@ -42,6 +42,7 @@ struct Capacity {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Shared { clusters: Reverse<usize>, fleet: &'static str },
+    Long { test: String },
     Own { test: String },
 }
 
@@ -95,7 +96,16 @@ impl Drop for Stopwatch {
 /// Waits for room for so many clusters of one test, and times the test. A request above the machine's capacity is not
 /// refused: it waits until no other test has a cluster.
 pub async fn take(clusters: usize) -> Room {
-    let permits = permits(clusters, Rank::Own { test: current_test() }).await;
+    timed(clusters, Rank::Own { test: current_test() }).await
+}
+
+/// Waits as [`take`] does, for a test that takes minutes longer than others and must not be the last to start.
+pub async fn take_early(clusters: usize) -> Room {
+    timed(clusters, Rank::Long { test: current_test() }).await
+}
+
+async fn timed(clusters: usize, rank: Rank) -> Room {
+    let permits = permits(clusters, rank).await;
     Room { _stopwatch: Some(Stopwatch::start(clusters)), _permits: permits }
 }
 
@@ -153,16 +163,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_goes_to_shared_fleets_first_and_then_to_tests_by_name() {
+    async fn room_goes_to_shared_fleets_first_then_to_long_tests_and_then_by_name() {
         let shared = |clusters, fleet| Rank::Shared { clusters: Reverse(clusters), fleet };
         let own = |test: &str| Rank::Own { test: test.to_owned() };
-        let asking = [own("b"), shared(3, "small"), own("a"), shared(11, "ten")];
+        let long = || Rank::Long { test: "z".to_owned() };
+        let asking = [own("b"), shared(3, "small"), own("a"), long(), shared(11, "ten")];
         let served = std::sync::Mutex::new(Vec::new());
         let ask = async |rank: Rank| {
             let _all = permits(usize::MAX, rank.clone()).await;
             crate::lock(&served).push(rank);
         };
         futures::future::join_all(asking.map(ask)).await;
-        assert_eq!(*crate::lock(&served), [shared(11, "ten"), shared(3, "small"), own("a"), own("b")]);
+        assert_eq!(*crate::lock(&served), [shared(11, "ten"), shared(3, "small"), long(), own("a"), own("b")]);
     }
 }

@@ -12,7 +12,7 @@ mod told;
 use std::panic::AssertUnwindSafe;
 
 use crate::common::{
-    CANARY, apply, assets, assignment, down, eventually, kubectl, on, until_phase, until_run, until_waiting, up,
+    CANARY, apply, assets, assignment, down, eventually, kubectl, on, until_phase, until_run, until_waiting, up_early,
 };
 use crds::Phase;
 use e2e::harness::TestFolder;
@@ -113,7 +113,7 @@ async fn what_kubectl_applies_is_rolled_out_and_taken_back() {
         {"apiGroups": ["admissionregistration.k8s.io"], "resources": ["validatingwebhookconfigurations"]},
     ]);
     let options = Options::new(folder.path(), 2, 1).named(&MEMBERS);
-    let playground = up(Options { cluster_manifests: everything, ..options }).await;
+    let playground = up_early(Options { cluster_manifests: everything, ..options }).await;
     let names = NAMESPACES.iter().chain(&left_out::NAMESPACES).chain(&shared::NAMESPACES);
     let namespaces = names.map(|name| format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}"));
     on_members(&playground, &namespaces.collect::<Vec<_>>().join("\n---\n")).await;

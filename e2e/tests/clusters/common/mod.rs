@@ -71,6 +71,12 @@ pub async fn up_with(options: Options, progress: Progress) -> Fleet {
     Fleet { playground: Playground::up(options, progress).await.unwrap(), _room: room }
 }
 
+/// Brings a fleet up before those of shorter tests.
+pub async fn up_early(options: Options) -> Fleet {
+    let room = room::take_early(1 + options.members.len()).await;
+    Fleet { playground: Playground::up(options, Progress::stderr()).await.unwrap(), _room: room }
+}
+
 /// Ends a playground, after the controllers have said that all they keep is sound.
 pub async fn down(fleet: Fleet) {
     sound::check(&fleet).await;
