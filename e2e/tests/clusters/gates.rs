@@ -5,7 +5,7 @@ use crate::common::{
     shared, status, until, until_described, until_phase, until_waiting,
 };
 use crds::{GateStatus, Phase, PlanAnswer, Verdict};
-use e2e::playground::{Playground, Rule};
+use e2e::playground::{EVERYBODY, Playground, Rule};
 
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// One in a thousand of its requests fails: 99.9 % succeed.
@@ -76,10 +76,13 @@ async fn what_cannot_be_measured_is_said_before_anything_is_touched(playground: 
 
 async fn a_good_image_passes(playground: &Playground) {
     let wider = "{interval: 5, metrics: [{name: answers, query: 'sum(up)', condition: value >= 1}], successRate: {}}";
+    // At the usual rate a window of five seconds has so few requests that a single error can fail the gate.
+    playground.shape_traffic(&[(EVERYBODY, Rule { rps: Some(1_000.0), ..Rule::default() })]).unwrap();
     apply(playground, &checkout(GOOD, wider)).await;
     until_phase(playground, "checkout", Phase::Verifying).await;
     let done = until_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (3, 0));
+    playground.shape_traffic(&[]).unwrap();
     let words = ["GatePassed", "success-rate on prod-us-east: ", "requests succeed, minimum 99.5%"];
     until_described(playground, "checkout", &words).await;
 }
