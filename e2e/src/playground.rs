@@ -329,6 +329,11 @@ impl Playground {
         self.fleet.metrics()?.traffic.write_rules(&rules)
     }
 
+    /// Waits until the hub hears each of its members.
+    pub async fn await_reachable(&self) -> Result<()> {
+        self.fleet.await_reachable(self.fleet.members.len()).await
+    }
+
     fn end_tasks(&mut self) {
         for task in self.tasks.drain(..) {
             task.abort();

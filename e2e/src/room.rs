@@ -123,7 +123,8 @@ async fn permits(clusters: usize, rank: Rank) -> Option<OwnedSemaphorePermit> {
     Arc::clone(&CAPACITY.free).acquire_many_owned(wanted).await.ok()
 }
 
-fn current_test() -> String {
+/// The name of the test on this thread.
+pub fn current_test() -> String {
     std::thread::current().name().unwrap_or("somebody").to_owned()
 }
 

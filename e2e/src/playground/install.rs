@@ -61,7 +61,7 @@ impl<'a> Installation<'a> {
         if let Some(host) = &fleet.folder_host {
             host.part.start().await?;
         }
-        self.await_reachable(count).await?;
+        fleet.await_reachable(count).await?;
         fleet.progress.line(format!("members heard of: {count}"));
         Ok(of_members.into_iter().flatten().chain([of_hub]).collect())
     }
@@ -164,16 +164,19 @@ impl<'a> Installation<'a> {
     async fn runner(&self, plane: &ControlPlane, slots: Vec<Arc<Slot>>) -> Result<Runner> {
         Runner::start(plane, Setup { slots, ..self.setup.clone() }).await
     }
+}
 
-    async fn await_reachable(&self, count: usize) -> Result<()> {
-        let members: Api<MemberCluster> = Api::all(self.fleet.hub.client().await?);
+impl Fleet {
+    /// Waits until the hub has so many members or more, and hears each.
+    pub(super) async fn await_reachable(&self, count: usize) -> Result<()> {
+        let members: Api<MemberCluster> = Api::all(self.hub.client().await?);
         let result = wait_for("every member to be reachable", JOIN_DEADLINE, || async {
             let list = members.list(&ListParams::default()).await?;
             let silent: Vec<String> = list.iter().filter(|one| !is_reachable(one)).map(ResourceExt::name_any).collect();
             let enough = silent.is_empty() && list.items.len() >= count;
             Ok(if enough { Ok(()) } else { Err(format!("not reachable: {}", silent.join(", "))) })
         });
-        result.await.map_err(|error| match self.fleet.caretakers().next() {
+        result.await.map_err(|error| match self.caretakers().next() {
             Some(part) => error.context(format!("{} says:\n{}", part.name(), part.log_tail())),
             None => error,
         })

@@ -1,8 +1,8 @@
 //! Metric gates on a real Prometheus that scrapes simulated traffic: who passes, who goes back, and who holds.
 
 use crate::common::{
-    CANARY, V2, apply, assert_fails, assert_says, assert_there_and_back, checkouts, controllers, members_with, rollout,
-    shared, status, until, until_described, until_phase, until_waiting,
+    BUSY, CANARY, V2, apply, assert_fails, assert_says, assert_there_and_back, checkouts, controllers, members_with,
+    rollout, shared, status, until, until_described, until_phase, until_waiting,
 };
 use crds::{GateStatus, Phase, PlanAnswer, Verdict};
 use e2e::playground::{EVERYBODY, Playground, Rule};
@@ -76,8 +76,7 @@ async fn what_cannot_be_measured_is_said_before_anything_is_touched(playground: 
 
 async fn a_good_image_passes(playground: &Playground) {
     let wider = "{interval: 5, metrics: [{name: answers, query: 'sum(up)', condition: value >= 1}], successRate: {}}";
-    // At the usual rate a window of five seconds has so few requests that a single error can fail the gate.
-    playground.shape_traffic(&[(EVERYBODY, Rule { rps: Some(1_000.0), ..Rule::default() })]).unwrap();
+    playground.shape_traffic(&[(EVERYBODY, BUSY)]).unwrap();
     apply(playground, &checkout(GOOD, wider)).await;
     until_phase(playground, "checkout", Phase::Verifying).await;
     let done = until_phase(playground, "checkout", Phase::Succeeded).await;

@@ -13,7 +13,7 @@ use e2e::prometheus::{Prometheus, Setup};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::common::{V2, apply, eventually, rollout, shared, until_phase};
+use crate::common::{V2, apply, controllers, eventually, rollout, shared, until_phase};
 use crate::hostile::deep;
 
 /// The rules and the board's queries, as the hub's chart renders them for the Prometheus Operator and for Grafana.
@@ -48,8 +48,14 @@ fn metrics_in(rules: &Value, queries: &[String]) -> BTreeSet<String> {
 
 #[test]
 fn each_alert_fires_for_its_reason_and_each_query_has_an_answer() {
-    shared::MEASURED_TWO.run(async |playground| {
-let programs = [&Program::CLUSTERS[..], &[Program::Prometheus, Program::Promtool]].concat();
+    shared::MEASURED_TWO.run(rules_and_board);
+}
+
+async fn rules_and_board(playground: &Playground) {
+    // The counters of earlier tests must not answer for this one.
+    controllers::stop_all(playground).await;
+    controllers::start_all(playground).await;
+    let programs = [&Program::CLUSTERS[..], &[Program::Prometheus, Program::Promtool]].concat();
     let assets = Assets::ensure(&programs, &Progress::stderr()).await.unwrap();
     let (rendered, folder) = (Rendered::of(&assets).await, TestFolder::new("monitoring").unwrap());
     promtool(&assets, (&rendered.rules, include_str!("monitoring/rules_test.yaml")), folder.path()).await;
@@ -67,7 +73,6 @@ let programs = [&Program::CLUSTERS[..], &[Program::Prometheus, Program::Promtool
     let (hub, member) = (metrics_in(&rendered.rules, &rendered.queries), metrics_in(&rules["spec"], &[]));
     until_there_is_each(playground, "controller-1", &hub).await;
     until_there_is_each(playground, "member-1/agent", &member).await;
-});
 }
 
 /// Checks the rules of a chart, and runs their tests.

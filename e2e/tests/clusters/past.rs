@@ -3,11 +3,11 @@
 
 use crds::{Phase, RunList, RunOutcome, RunStory};
 use e2e::harness::TestFolder;
-use e2e::playground::{Options, Playground};
+use e2e::playground::{EVERYBODY, Options, Playground};
 use fantoccini::Locator;
 
 use crate::common::browser::{Browser, Theme};
-use crate::common::{apply, controllers, down, eventually, rollout, until_phase, up};
+use crate::common::{BUSY, apply, controllers, down, eventually, rollout, until_phase, up};
 
 const MEMBERS: [&str; 3] = ["prod-ap-south", "prod-eu-west", "prod-us-east"];
 /// 99.9 % of its requests succeed.
@@ -35,6 +35,7 @@ async fn a_run_is_told_with_curves_and_reasons_also_when_its_rollout_is_gone() {
     let folder = TestFolder::new("past").unwrap();
     let playground = up(Options::new(folder.path(), 3, 1).named(&MEMBERS).with_prometheus()).await;
     let kubectl = playground.kubectl();
+    playground.shape_traffic(&[(EVERYBODY, BUSY)]).unwrap();
     apply(&playground, &checkout(GOOD)).await;
     until_phase(&playground, "checkout", Phase::Succeeded).await;
     apply(&playground, &checkout(BAD)).await;

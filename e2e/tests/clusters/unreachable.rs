@@ -13,8 +13,7 @@ use e2e::playground::Playground;
 const FIRST: &str = "prod-us-east";
 const SECOND: &str = "prod-us-west";
 const THIRD: &str = "prod-mars";
-/// No other test of the fleet uses this name: decisions are asked for by it.
-const ROLLOUT: &str = "unreachable";
+const ROLLOUT: &str = "checkout";
 
 fn manifest(image: &str, steps: &str) -> String {
     let targets = format!("targetClusters: [{FIRST}, {SECOND}, {THIRD}]");

@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use super::super::samples;
 use super::pods::Pods;
-use super::rules::{Rules, behaviour};
+use super::rules::{Behaviour, Rules, behaviour};
 
 /// Requests by member and workload.
 #[derive(Debug, Default)]
 pub(super) struct Counters(BTreeMap<(String, String), Count>);
 
 /// Fractions are kept, so that a slow rate adds up; only whole requests are shown.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Debug, Default)]
 struct Count {
     good: f64,
     bad: f64,
+    /// The pods that served at the last look.
+    pods: Vec<Behaviour>,
     /// Set when any pod served at the last look. Without one there is nobody who would show a counter.
     serving: bool,
 }
@@ -39,7 +41,11 @@ impl Counters {
                 // Never above a few dozen pods, so the conversion is exact.
                 #[allow(clippy::cast_precision_loss)]
                 let share = elapsed.as_secs_f64() / serving.len() as f64;
-                for pod in serving {
+                // A fraction that other pods or other traffic have left would fail a request of these, at a random time.
+                if count.pods != serving {
+                    (count.bad, count.pods) = (count.bad.floor(), serving);
+                }
+                for pod in &count.pods {
                     let requests = pod.requests_per_second * share;
                     let good = requests * pod.success_ratio;
                     count.good += good;
@@ -105,6 +111,15 @@ mod tests {
             counters.advance(&fleet(&["v1"]), &slow, Duration::from_millis(100));
         }
         assert_eq!(shown(&counters).first().map(String::as_str), Some(r#"{workload="checkout",code="200"} 1"#));
+    }
+
+    #[test]
+    fn a_good_image_inherits_no_failure_from_a_bad_one() {
+        let mut counters = Counters::default();
+        // 0.999 failures, and then 0.005.
+        counters.advance(&fleet(&["v1-e20"]), &Rules::new(), Duration::from_millis(999));
+        counters.advance(&fleet(&["v2"]), &Rules::new(), Duration::from_secs(10));
+        assert_eq!(shown(&counters).last().map(String::as_str), Some(r#"{workload="checkout",code="500"} 0"#));
     }
 
     #[test]

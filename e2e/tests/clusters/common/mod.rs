@@ -25,7 +25,7 @@ use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{self, CHECKOUT, TestFolder, WatchedWorkload, wait_for};
 use e2e::image_watch::ImageWatch;
 use e2e::kubectl::{Kubectl, Output};
-use e2e::playground::{Options, Playground};
+use e2e::playground::{Options, Playground, Rule};
 use e2e::progress::Progress;
 use e2e::room::{self, Room};
 use kube::Api;
@@ -40,6 +40,10 @@ pub const V4: &str = "registry.example.com/checkout:v4";
 /// An image whose pods never become ready.
 pub const BAD: &str = "registry.example.com/checkout:never-ready-3";
 
+/// Traffic for a good image that has errors. At the usual rate a window of five seconds has so few requests that a single
+/// error can fail a gate of 99.5 %.
+pub const BUSY: Rule = Rule { rps: Some(1_000.0), error_permille: None, silent: None };
+
 pub const EAST: &str = "prod-us-east";
 pub const WEST: &str = "prod-us-west";
 pub const MARS: &str = "prod-mars";
@@ -50,6 +54,12 @@ pub const CANARY: &str = EAST;
 pub struct Fleet {
     playground: Playground,
     _room: Room,
+}
+
+impl Fleet {
+    async fn start(room: Room, options: Options, progress: Progress) -> Self {
+        Self { playground: Playground::up(options, progress).await.unwrap(), _room: room }
+    }
 }
 
 impl Deref for Fleet {
@@ -67,14 +77,12 @@ pub async fn up(options: Options) -> Fleet {
 
 /// Brings a fleet up whose progress lines go elsewhere.
 pub async fn up_with(options: Options, progress: Progress) -> Fleet {
-    let room = room::take(1 + options.members.len()).await;
-    Fleet { playground: Playground::up(options, progress).await.unwrap(), _room: room }
+    Fleet::start(room::take(1 + options.members.len()).await, options, progress).await
 }
 
 /// Brings a fleet up before those of shorter tests.
 pub async fn up_early(options: Options) -> Fleet {
-    let room = room::take_early(1 + options.members.len()).await;
-    Fleet { playground: Playground::up(options, Progress::stderr()).await.unwrap(), _room: room }
+    Fleet::start(room::take_early(1 + options.members.len()).await, options, Progress::stderr()).await
 }
 
 /// Ends a playground, after the controllers have said that all they keep is sound.

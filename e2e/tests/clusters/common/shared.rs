@@ -99,7 +99,7 @@ impl SharedFleet {
 
     /// Runs the body of a `#[test]` when it is its turn, and then checks that all that the controllers keep is sound.
     pub fn run(&self, test: impl AsyncFnOnce(&Playground)) {
-        let name = std::thread::current().name().unwrap_or_default().to_owned();
+        let name = room::current_test();
         let (mut turn, mut running) = self.wait_for_turn(&name);
         let Running { fleet, runtime, baseline, earlier_tests, folder } = &mut *running;
         eprintln!("the shared fleet \"{}\" is in {}; before: {earlier_tests:#?}", self.name, folder.path().display());
@@ -143,8 +143,7 @@ impl SharedFleet {
         let runtime = Runtime::new().unwrap();
         let options = (self.options)(folder.path().join("playground"));
         let room = runtime.block_on(room::take_shared(1 + options.members.len(), self.name));
-        let playground = runtime.block_on(Playground::up(options, Progress::stderr())).unwrap();
-        let fleet = Fleet { playground, _room: room };
+        let fleet = runtime.block_on(Fleet::start(room, options, Progress::stderr()));
         let baseline = Baseline::of(&fleet);
         Box::new(Running { fleet, runtime, baseline, earlier_tests: Vec::new(), folder })
     }

@@ -36,7 +36,7 @@ impl Story {
     }
 }
 
-/// The latest decisions of a rollout, from the first controller that answers.
+/// The latest decisions of the rollout that has this name now, from the first controller that answers.
 pub async fn decisions(playground: &Playground, rollout: &str) -> anyhow::Result<Vec<Value>> {
     ask(playground, &format!("/api/v1/decisions?limit=1000&rollout={rollout}")).await
 }

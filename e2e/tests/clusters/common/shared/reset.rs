@@ -50,13 +50,7 @@ impl Baseline {
         }
         let events: Api<Event> = Api::default_namespaced(playground.hub().client().await.unwrap());
         events.delete_collection(&DeleteParams::default(), &ListParams::default()).await.unwrap();
-        eventually("the hub to hear every member", || async {
-            let members: Api<crds::MemberCluster> = Api::all(playground.hub().client().await?);
-            let members = members.list(&ListParams::default()).await?;
-            let silent = members.iter().find(|member| !e2e::playground::is_reachable(member));
-            Ok(silent.map_or(Ok(()), |member| Err(member.name_any())))
-        })
-        .await;
+        playground.await_reachable().await.unwrap();
     }
 }
 
