@@ -7,8 +7,13 @@ use tonic::{Code, ConnectError};
 
 /// Messages of refusals that come before anything is proposed, or before it is applied. "database space exceeded" isn't
 /// one of them: etcd's `quotaApplierV3` also says it of the transaction that goes beyond the quota, after applying it.
-const NOT_EXECUTED: [&str; 3] =
-    ["etcdserver: no leader", "etcdserver: too many requests", "etcdserver: revision of auth store is old"];
+const NOT_EXECUTED: [&str; 4] = [
+    "etcdserver: no leader",
+    "etcdserver: too many requests",
+    "etcdserver: revision of auth store is old",
+    // A member that lags doesn't know the token that another has just given. A wrong password has other words.
+    "etcdserver: invalid auth token",
+];
 
 /// A failed request, by what became of it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -71,7 +76,8 @@ mod tests {
     fn only_what_certainly_was_not_executed_is_called_so() {
         let of = |status: Status| Failure::from(Error::GRpcStatus(status));
         assert!(matches!(of(Status::unavailable("etcdserver: no leader")), Failure::NotSent(_)));
-        assert!(matches!(of(Status::unauthenticated("etcdserver: invalid auth token")), Failure::Refused(_)));
+        assert!(matches!(of(Status::unauthenticated("etcdserver: invalid auth token")), Failure::NotSent(_)));
+        assert!(matches!(of(Status::permission_denied("etcdserver: permission denied")), Failure::Refused(_)));
         for lost in ["etcdserver: leader changed", "etcdserver: request timed out", "etcdserver: server stopped"] {
             assert!(matches!(of(Status::unavailable(lost)), Failure::Perhaps(_)), "{lost}");
         }

@@ -1,5 +1,5 @@
 //! Real etcds of three members over mutual TLS. Most tests share one, with users and a prefix for each test; what stops
-//! members or compacts has one of its own, without users.
+//! members or compacts has one of its own.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,8 +21,7 @@ static SHARED: OnceCell<Servers> = OnceCell::const_new();
 /// Numbers the prefixes in it.
 static PREFIXES: AtomicU64 = AtomicU64::new(1);
 
-async fn start_shared() -> Servers {
-    let mut servers = Servers::new();
+async fn start_with_users(mut servers: Servers) -> Servers {
     servers.start().await;
     servers.add_users().await;
     servers
@@ -70,6 +69,12 @@ impl Etcd {
         Self { own: Some(Servers::new()), prefix: new_prefix(), stores: BTreeMap::new() }
     }
 
+    /// One of its own whose members refuse each other's tokens, without a handle.
+    pub async fn with_separate_tokens() -> Self {
+        let servers = start_with_users(Servers::new().with_separate_tokens()).await;
+        Self { own: Some(servers), prefix: new_prefix(), stores: BTreeMap::new() }
+    }
+
     /// Starts the members of its own.
     pub async fn start_servers(&mut self) {
         self.own.as_mut().unwrap().start().await;
@@ -91,7 +96,7 @@ impl Etcd {
 impl Backend for Etcd {
     async fn start(needs: Needs) -> Self {
         let own = if needs == Needs::Use {
-            SHARED.get_or_init(start_shared).await;
+            SHARED.get_or_init(|| start_with_users(Servers::new())).await;
             None
         } else {
             let mut servers = Servers::new();
@@ -127,10 +132,7 @@ impl Backend for Etcd {
     }
 
     async fn noise(&self) {
-        // A member that lags doesn't know of a token that another one has just given.
-        while self.raw().await.put("/clusterrollout/someone-else", "noise", None).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        self.raw().await.put("/clusterrollout/someone-else", "noise", None).await.unwrap();
     }
 
     /// Compacts the etcd's history, as another owner of it would.

@@ -3,7 +3,7 @@
 use federated_store::{EtcdUser, OpenError, Store, TxnOutcome};
 
 use crate::backend::{Backend, Needs, all, leader};
-use crate::common::{leading, put, write};
+use crate::common::{leading, put, read, write};
 use crate::etcd::Etcd;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -14,6 +14,19 @@ async fn a_wrong_password_is_refused_at_once() {
     let refused = Store::open_etcd(config).await.map(|_| ());
     assert!(matches!(refused, Err(OpenError::Etcd(_))), "{refused:?}");
     backend.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_does_not_know_our_token_fails_no_read_and_no_write() {
+    let backend = Etcd::with_separate_tokens().await;
+    let store = Store::open_etcd(backend.config(0)).await.unwrap();
+    // Four requests in nine are refused twice in a row, and etcd's client tries only twice.
+    for round in 0..20 {
+        let value = round.to_string();
+        write(&store, "a", &value).await;
+        assert_eq!(read(&store, "a").await, Some(value));
+    }
+    store.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,8 @@ pub struct Servers {
     addresses: Vec<(String, String)>,
     running: Vec<Process>,
     users: bool,
+    /// Each member signs tokens with a key of its own.
+    separate_tokens: bool,
 }
 
 impl Servers {
@@ -40,12 +42,22 @@ impl Servers {
             addresses,
             running: Vec::new(),
             users: false,
+            separate_tokens: false,
         };
         let (ca, certificate, key) = servers.authority.pem(Role::Replica, "etcd");
         for (name, text) in [("ca", ca), ("certificate", certificate), ("key", key)] {
             std::fs::write(servers.file(name), text).unwrap();
         }
         servers
+    }
+
+    /// Makes each member refuse the tokens of the others, always. A member that lags does that for a moment.
+    pub fn with_separate_tokens(mut self) -> Self {
+        for place in 0..MEMBERS {
+            std::fs::write(self.file(&format!("token-key-{place}")), format!("the key of member {place}")).unwrap();
+        }
+        self.separate_tokens = true;
+        self
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -109,7 +121,7 @@ impl Servers {
         self.users = true;
     }
 
-    /// A client of etcd's own kind.
+    /// A client of etcd's own kind. It talks to one member only, since another may not know its token yet.
     pub async fn client(&self, user: Option<&str>) -> Client {
         self.try_client(user).await.unwrap()
     }
@@ -121,7 +133,7 @@ impl Servers {
         if let Some(user) = user {
             options = options.with_user(user, user);
         }
-        Client::connect(self.endpoints(), Some(options)).await
+        Client::connect(&self.endpoints()[..1], Some(options)).await
     }
 
     fn arguments(&self, place: usize) -> Vec<String> {
@@ -136,6 +148,12 @@ impl Servers {
         for (flag, name) in [("trusted-ca-file", "ca"), ("cert-file", "certificate"), ("key-file", "key")] {
             let path = self.file(name);
             arguments.extend([format!("--{flag}={}", path.display()), format!("--peer-{flag}={}", path.display())]);
+        }
+        if self.separate_tokens {
+            let key = self.file(&format!("token-key-{place}"));
+            arguments.push(format!("--auth-token=jwt,sign-method=HS256,priv-key={}", key.display()));
+            // Its clients log in again and again.
+            arguments.push("--bcrypt-cost=4".to_owned());
         }
         // Durability isn't what is tested, and a member isn't killed together with its machine here.
         let switches = ["--client-cert-auth", "--peer-client-cert-auth", "--unsafe-no-fsync", "--log-level=error"];
