@@ -138,6 +138,7 @@ impl EtcdState {
         F: Future<Output = Result<(T, u64), Failure>>,
     {
         let deadline = Instant::now() + READ_DEADLINE;
+        let mut last_failure = None;
         let work = async {
             let _permit = self.operations.acquire().await.map_err(|_| ReadError::Closed)?;
             loop {
@@ -151,13 +152,20 @@ impl EtcdState {
                         tracing::warn!(reason, "etcd refuses to be read");
                         return Err(ReadError::Unavailable);
                     }
-                    Ok(Err(_)) | Err(_) => sleep(RETRY_PAUSE).await,
+                    Ok(Err(failure)) => last_failure = Some(failure),
+                    Err(_) => {}
                 }
+                sleep(RETRY_PAUSE).await;
             }
         };
         tokio::select! {
             () = self.closed.cancelled() => Err(ReadError::Closed),
-            done = timeout_at(deadline, work) => done.unwrap_or(Err(ReadError::Unavailable)),
+            done = timeout_at(deadline, work) => done.unwrap_or_else(|_| {
+                if let Some(reason) = last_failure {
+                    tracing::warn!(%reason, "etcd wasn't read within the deadline");
+                }
+                Err(ReadError::Unavailable)
+            }),
         }
     }
 
