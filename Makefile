@@ -5,7 +5,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Extra arguments for demo, test and the benchmarks, for example `make demo ARGS="--members 10"`.
 ARGS ?=
 # Test targets that `cargo test` skips and that need third-party software.
-THIRD_PARTY_TESTS := --test addons --test flux --test argo_cd --test collector --test inventories
+THIRD_PARTY_TESTS := --test addons --test flux --test argo_cd --test collector --test inventories --test victoria_metrics
 # The binaries that generate files, or whose --help is documented. They are built with --workspace, so that features
 # are unified as in the tests and no dependency is compiled twice.
 GENERATORS := --bin crdgen --bin api-reference --bin kubectl-clusterrollout --bin global-controller --bin cluster-agent
@@ -28,7 +28,7 @@ test: ## Run the test suite, including real clusters and a browser (QUICK=1 skip
 
 # FROM_SOURCE builds current versions of Prometheus and Alertmanager instead of using Debian's older packages.
 # The second command tests the oldest Kubernetes version that the charts allow (kubeVersion in Chart.yaml).
-test-others: ## Run the slow tests against third-party software: Prometheus, Alertmanager, Flux, Argo CD, add-ons and Kubernetes 1.30
+test-others: ## Run the slow tests against third-party software: Prometheus, VictoriaMetrics, Alertmanager, Flux, Argo CD, add-ons and Kubernetes 1.30
 	FROM_SOURCE=1 $(CARGO) test --workspace --locked --test prometheus --test alertmanager $(THIRD_PARTY_TESTS) $(ARGS)
 	TEST_KUBERNETES_VERSION=1.30 $(CARGO) test --workspace --locked --test clusters -- installation:: teams::
 
@@ -70,7 +70,7 @@ release: ## Build all release artifacts in target/dist: images, charts, manifest
 	@rm -rf target/dist
 	$(CARGO) run --quiet --locked --package release -- all target/dist
 
-bases: ## Regenerate the Kustomize bases deploy/hub and deploy/member from the charts
+bases: ## Regenerate the Kustomize bases deploy/hub and deploy/member, and the generated files in the charts
 	$(CARGO) build --locked --workspace --bin bases
 	$(TARGET)/debug/bases
 

@@ -9,6 +9,7 @@ mod certificate;
 mod condition;
 mod connection;
 pub mod directory;
+mod naming;
 mod peers;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use self::peers::Peers;
 use crate::cluster;
 use crate::common::metrics::Metrics;
 use crate::common::probes::{self, HealthTracker, Probes};
+use crate::common::problems::Problems;
 use crate::controller::CommonSettings;
 use crate::hub::identity;
 use crate::process::{self, TaskExited, listen};
@@ -93,14 +95,26 @@ pub async fn run(settings: RemoteAgentSettings, stop: CancellationToken) -> Resu
     let probes =
         RemoteAgentProbes { health: Arc::clone(&health), cache: Arc::clone(&cache), identity: Arc::clone(&identity) };
     tasks.spawn(probes::serve(operations, Arc::new(probes), Arc::clone(&metrics), stop.clone()));
-    tasks.spawn(certificate::run_renewal(settings.clone(), hub_kube_client.clone(), Arc::clone(&identity)));
+    let problems = Arc::<Problems>::default();
+    tasks.spawn(certificate::run_renewal(
+        settings.clone(),
+        hub_kube_client.clone(),
+        Arc::clone(&identity),
+        Arc::clone(&problems),
+    ));
     let (peer_watch, peer_changes) = (Arc::clone(&peers), Arc::clone(&changes));
     tasks.spawn(async move { peer_watch.run(&peer_changes).await });
     if let Some(dir) = &dir {
         tasks.spawn(Arc::clone(dir).watch(hub_kube_client.clone(), Arc::clone(&changes)));
     }
-    let context =
-        Arc::new(connection::RemoteAgentContext { settings, hub_kube_client, http_client, identity, metrics });
+    let context = Arc::new(connection::RemoteAgentContext {
+        settings,
+        hub_kube_client,
+        http_client,
+        identity,
+        metrics,
+        problems,
+    });
     let mut managed_members: BTreeMap<String, ManagedMember> = BTreeMap::new();
     let work = async {
         loop {
@@ -132,7 +146,7 @@ fn desired_members(cache: &HubCache, peers: &Peers, dir: Option<&KubeconfigDir>)
             (Some(secret), _) if cache.has_synced() && peers.owns(&member.name) => {
                 drop(desired.insert(member.name.clone(), cache.access(&member, secret)));
             }
-            (None, Some(access)) => drop(desired.insert(member.name, Ok(access))),
+            (None, Some(access)) => drop(desired.insert(member.name, access)),
             _ => {}
         }
     }

@@ -24,7 +24,7 @@ pub mod state_machine;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crds::{ObjectRef, ReportOutcome, WorkloadObservation};
+use crds::{Intent, ObjectRef, ReportOutcome, WorkloadObservation};
 use kube::Client;
 
 use self::contention::DriftRepairs;
@@ -42,6 +42,7 @@ use crate::cluster::discovery::DiscoveryCache;
 use crate::cluster::lease::LeaseWatch;
 use crate::cluster::permissions::PermissionCache;
 use crate::common::metrics::Metrics;
+use crate::health::disruption::PodClassifier;
 use crate::health::inspector::Inspector;
 use crate::health::live_objects::LiveObjects;
 use crate::hub::accept::fences::FenceStore;
@@ -113,6 +114,13 @@ impl Applier {
             self.resync.request();
         }
         Err(Error::Superseded(mark.fence))
+    }
+
+    /// Returns a classifier for the pods if the member was healthy at the assigned revision and no longer is.
+    fn pod_classifier(&self, assignment: &Assignment, assessment: &Assessment) -> Option<PodClassifier<'_>> {
+        let is_unhealthy =
+            assessment.outcome == ReportOutcome::Progressing && assignment.effective_intent() == Intent::Apply;
+        Some(PodClassifier { client: &self.client, healthy_at: assignment.healthy_at().filter(|_| is_unhealthy)? })
     }
 
     /// Checks that this pod holds the Lease.

@@ -8,6 +8,7 @@ pub mod assignment_cache;
 pub mod crd_install;
 pub mod discovery;
 pub mod gitops;
+pub mod id;
 pub(crate) mod kubeconfig;
 pub mod lease;
 pub mod limits;
@@ -22,14 +23,11 @@ pub mod workload;
 use std::path::Path;
 use std::time::Duration;
 
-use axum::BoxError;
-use axum::http::{Request, Response};
-use kube::client::{Body, ClientBuilder, DynBody};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::client::ClientBuilder;
+use kube::config::Kubeconfig;
 use kube::core::response::StatusCause;
 use kube::core::{ApiResource, DynamicResourceScope};
 use kube::{Api, Client, Config, Resource};
-use tower::util::BoxService;
 
 use self::limits::LimitError;
 use self::limits::layer::LimitLayer;
@@ -78,6 +76,12 @@ pub enum Error {
         /// The underlying error.
         source: Box<kube::Error>,
     },
+    /// The API server is not, or cannot be shown to be, that of the expected cluster.
+    #[error("the API server does not show cluster ID {expected}")]
+    WrongCluster {
+        /// The ID of the expected cluster.
+        expected: String,
+    },
     /// The response exceeds one of the [`limits`].
     #[error("failed to {operation}")]
     TooLarge {
@@ -87,13 +91,8 @@ pub enum Error {
         source: LimitError,
     },
     /// The kubeconfig is invalid.
-    #[error("failed to load kubeconfig '{path}'")]
-    Kubeconfig {
-        /// The path of the kubeconfig.
-        path: String,
-        /// The underlying error.
-        source: Box<kube::config::KubeconfigError>,
-    },
+    #[error("the kubeconfig cannot be used")]
+    Kubeconfig(#[from] ::kubeconfig::Error),
     /// No kubeconfig was given, and the process is not running in a pod.
     #[error("failed to load in-cluster configuration; use --kubeconfig outside a pod with a service account")]
     NotInCluster(#[source] Box<kube::config::InClusterError>),
@@ -236,19 +235,17 @@ async fn call_with_timeout<T>(
 
 /// Creates a client for the hub from a kubeconfig file or from the pod's service account. It does not connect yet.
 pub async fn create_client(kubeconfig: Option<&Path>) -> Result<Client, Error> {
-    Ok(client_builder(load_config(kubeconfig).await?)?.with_layer(&telemetry::propagation_layer()).build())
+    Ok(client_builder(load_config(kubeconfig)?).await?.with_layer(&telemetry::propagation_layer()).build())
 }
 
 /// Like [`create_client`], for a member. Its responses are subject to the [`limits`].
 pub async fn create_member_client(kubeconfig: Option<&Path>) -> Result<Client, Error> {
-    build_member_client(load_config(kubeconfig).await?)
+    build_member_client(load_config(kubeconfig)?).await
 }
 
 /// Creates a client for the member in the current context of a kubeconfig. Its responses are subject to the [`limits`].
 pub async fn client_from_kubeconfig(kubeconfig: &Kubeconfig) -> Result<Client, Error> {
-    let to_error = |source| Error::Kubeconfig { path: "(in memory)".to_owned(), source: Box::new(source) };
-    let options = KubeConfigOptions::default();
-    build_member_client(Config::from_custom_kubeconfig(kubeconfig.clone(), &options).await.map_err(to_error)?)
+    build_member_client(::kubeconfig::to_config(kubeconfig)?).await
 }
 
 /// Returns the `ApiResource` of a kind that has no Rust type. The core group is the empty string.
@@ -269,31 +266,23 @@ where
     }
 }
 
-fn build_member_client(mut config: Config) -> Result<Client, Error> {
-    // The limits apply to decompressed bytes, but decompression would cost CPU time that the server chooses.
-    config.disable_compression = true;
-    Ok(client_builder(config)?.with_layer(&telemetry::propagation_layer()).with_layer(&LimitLayer).build())
+async fn build_member_client(config: Config) -> Result<Client, Error> {
+    Ok(client_builder(config).await?.with_layer(&telemetry::propagation_layer()).with_layer(&LimitLayer).build())
 }
 
-/// The HTTP stack of a Kubernetes client.
-type HttpService = BoxService<Request<Body>, Response<Box<DynBody>>, BoxError>;
-
 /// Returns a client builder with the agent's timeouts.
-fn client_builder(mut config: Config) -> Result<ClientBuilder<HttpService>, Error> {
+async fn client_builder(mut config: Config) -> Result<ClientBuilder<::kubeconfig::Service>, Error> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
     config.write_timeout = Some(WRITE_TIMEOUT);
     // Otherwise, the idle time of a pooled connection counts against the read timeout of the next response.
     config.reset_reader_on_write = true;
-    let to_error = |source| Error::Transport { operation: "create the client", source: Box::new(source) };
-    ClientBuilder::try_from(config).map_err(to_error)
+    Ok(::kubeconfig::connect(config).await?)
 }
 
-async fn load_config(path: Option<&Path>) -> Result<Config, Error> {
+fn load_config(path: Option<&Path>) -> Result<Config, Error> {
     let Some(path) = path else { return Config::incluster().map_err(|source| Error::NotInCluster(Box::new(source))) };
-    let to_error = |source| Error::Kubeconfig { path: path.display().to_string(), source: Box::new(source) };
-    let kubeconfig = Kubeconfig::read_from(path).map_err(to_error)?;
-    Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.map_err(to_error)
+    Ok(::kubeconfig::load(Some(path), None)?)
 }
 
 /// Returns an API error for tests, as if an apply had failed with this status and message.

@@ -1,7 +1,8 @@
-//! Building blocks that depend on no other module: backoff, the clock, logging, metrics and probes.
+//! Building blocks that depend on no other module: backoff, the clock, logging, metrics, probes and problems.
 
 pub mod backoff;
 pub mod clock;
 pub mod logging;
 pub mod metrics;
 pub mod probes;
+pub mod problems;

@@ -8,6 +8,7 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crds::ProblemReason;
 use kube::{Api, Client};
 use mtls::Identity;
 use tokio::sync::Notify;
@@ -22,11 +23,14 @@ use crate::apply::snapshot::config_map::StateStore;
 use crate::cluster::assignment_cache::{AssignmentCache, Writer};
 use crate::cluster::crd_install;
 use crate::cluster::discovery::DiscoveryCache;
+use crate::cluster::id::ClusterId;
 use crate::cluster::lease::{LeaderElector, LeaseWatch};
 use crate::cluster::limits;
 use crate::cluster::permissions::PermissionCache;
+use crate::common::logging::with_causes;
 use crate::common::metrics::{GaugeGuard, Metrics};
 use crate::common::probes::HealthTracker;
+use crate::common::problems::Problems;
 use crate::controller::queue::WorkQueue;
 use crate::controller::reconcile::Reconciler;
 use crate::controller::reconcile::deadline::Deadlines;
@@ -34,7 +38,10 @@ use crate::controller::reconcile::reported::ReportedRollouts;
 use crate::health::inspector::Inspector;
 use crate::hub::accept::Acceptor;
 use crate::hub::accept::fences::FenceStore;
+use crate::hub::admission::Admission;
+use crate::hub::identity::CertificateManager;
 use crate::hub::outbox::Outbox;
+use crate::hub::problems::ProblemReporter;
 use crate::hub::prometheus_query::{MemberPrometheus, QueryRunner};
 use crate::hub::resync::Resync;
 use crate::hub::stream::AssignmentStream;
@@ -80,6 +87,10 @@ pub struct MemberController {
     queue: Arc<WorkQueue>,
     /// Accepts incoming assignments.
     pub acceptor: Arc<Acceptor>,
+    /// Decides whether the agent may act on the cluster that it reaches.
+    pub admission: Admission,
+    /// Notified when the hub refuses the cluster or rebinds the member.
+    pub unbound: Notify,
     /// Queues reports for the hub.
     pub outbox: Arc<Outbox>,
     leader_elector: Arc<LeaderElector>,
@@ -90,6 +101,8 @@ pub struct MemberController {
     query_runner: Arc<QueryRunner>,
     /// The liveness and readiness state.
     pub health: Arc<HealthTracker>,
+    /// The errors that block the member.
+    pub problems: Arc<Problems>,
     metrics: Arc<Metrics>,
 }
 
@@ -98,15 +111,24 @@ impl MemberController {
     pub fn new(member: &str, settings: &CommonSettings, context: MemberContext) -> (Self, Writer) {
         let MemberContext { client, hub, prometheus, metrics } = context;
         let CommonSettings { namespace, process_name, policy, log_lines } = settings;
-        let health = Arc::new(HealthTracker::default());
+        let cluster_id = ClusterId::new(client);
+        let client = cluster_id.guarded_client();
+        let (health, problems) = (Arc::<HealthTracker>::default(), Arc::<Problems>::default());
         let (cache, writer) = AssignmentCache::new();
         let (leader_elector, lease_watch) =
-            LeaderElector::new(client.clone(), namespace, process_name, Arc::clone(&health));
+            LeaderElector::new(client.clone(), namespace, process_name, Arc::clone(&health), Arc::clone(&problems));
         let fences = FenceStore::new(client.clone(), namespace);
         let outbox = Arc::new(Outbox::new(Arc::clone(&metrics)));
         let resync = Arc::new(Resync::default());
         let (acceptor_cache, acceptor_metrics) = (Arc::clone(&cache), Arc::clone(&metrics));
-        let acceptor = Acceptor::new(member, client.clone(), fences.clone(), acceptor_cache, acceptor_metrics);
+        let acceptor = Acceptor::new(
+            member,
+            Arc::clone(&cluster_id),
+            client.clone(),
+            fences.clone(),
+            acceptor_cache,
+            acceptor_metrics,
+        );
         let applier = Applier {
             client: client.clone(),
             inspector: Inspector::new(client.clone(), *log_lines),
@@ -131,9 +153,19 @@ impl MemberController {
             reported_rollouts: ReportedRollouts::default(),
             deadlines: Deadlines::default(),
             watch_registry: Arc::default(),
+            problems: Arc::clone(&problems),
             metrics: Arc::clone(&metrics),
         };
         let hub = Arc::new(hub);
+        let admission = Admission {
+            member: member.to_owned(),
+            cluster_id,
+            hub: Arc::clone(&hub),
+            assignments: Api::all(client.clone()),
+            fences: reconciler.applier.fences.clone(),
+            is_refused: false.into(),
+            problems: Arc::clone(&problems),
+        };
         let query_runner = QueryRunner::new(member, Arc::clone(&hub), prometheus, Arc::clone(&metrics));
         let controller = Self {
             member: member.to_owned(),
@@ -142,6 +174,8 @@ impl MemberController {
             cache,
             queue: Arc::default(),
             acceptor: Arc::new(acceptor),
+            admission,
+            unbound: Notify::new(),
             outbox,
             leader_elector: Arc::new(leader_elector),
             lease_watch,
@@ -149,6 +183,7 @@ impl MemberController {
             resync,
             query_runner: Arc::new(query_runner),
             health,
+            problems,
             metrics,
         };
         (controller, writer)
@@ -162,7 +197,14 @@ impl MemberController {
         let (resync, metrics) = (Arc::clone(&self.resync), Arc::clone(&self.metrics));
         let reconciler = Arc::clone(&self.reconciler);
         let forget = move |rollout: &str| reconciler.forget_rollout(rollout);
-        let subscribers = watches::assignments::Subscribers { cache, queue, resync, metrics, forget: Box::new(forget) };
+        let subscribers = watches::assignments::Subscribers {
+            cache,
+            queue,
+            resync,
+            metrics,
+            problems: Arc::clone(&self.problems),
+            forget: Box::new(forget),
+        };
         let watch = watches::assignments::run(self.client.clone(), writer, subscribers);
         let watch = async move {
             watch.await;
@@ -188,6 +230,7 @@ impl MemberController {
         let result = tokio::select! {
             () = stop.cancelled() => Ok(()),
             () = work => Ok(()),
+            () = self.admission.cluster_id.changed() => Err(TaskExited("connection to the cluster, whose ID has changed")),
             result = tasks.join_next() => Err(TaskExited(result.and_then(Result::ok).unwrap_or("panicked task"))),
         };
         // Stop the tasks first, or the renewal task would acquire the Lease again.
@@ -196,23 +239,45 @@ impl MemberController {
         result
     }
 
+    /// Reports the errors that block the member to the hub. `certificates` is `None` in a remote agent. Never returns.
+    pub async fn report_problems<T>(&self, identity: &Identity, certificates: Option<Arc<CertificateManager>>) -> T {
+        let Self { member, hub, problems, lease_watch, .. } = self;
+        ProblemReporter { member, hub, problems, lease_watch, identity, certificates }.run().await
+    }
+
     /// Runs the Lease holder's tasks whenever the Lease is held. Never returns.
     async fn run_while_leader(&self) {
         let mut lease_watch = self.lease_watch.clone();
         loop {
             lease_watch.acquired().await;
             let lease_held = GaugeGuard::new(&self.metrics.lease_held);
-            let mut tasks = self.spawn_leader_tasks();
+            let mut tasks = JoinSet::new();
             tokio::select! {
                 () = lease_watch.lost() => tracing::warn!("lost the Lease; stopping reconciliation"),
-                result = tasks.join_next() => {
-                    tracing::error!(?result, "a leader task exited; restarting all leader tasks");
-                }
+                result = self.run_while_bound(&mut tasks) => if let Err(error) = result {
+                    tracing::warn!(error = with_causes(&error), "failed to take over the cluster; retrying");
+                    self.problems.fail(ProblemReason::BindingFailed, with_causes(&error));
+                },
             }
             tasks.shutdown().await;
             drop(lease_held);
             tokio::time::sleep(RESTART_DELAY).await;
         }
+    }
+
+    /// Waits until the hub admits the cluster, then runs the Lease holder's `tasks` for as long as that binding lasts.
+    async fn run_while_bound(&self, tasks: &mut JoinSet<()>) -> Result<(), crate::cluster::Error> {
+        let binding = self.admission.wait().await?;
+        let states = &self.reconciler.applier.state_store;
+        let delete_state = move |rollout: String| async move { states.delete(&states.read(&rollout).await?).await };
+        limits::hold_responses(self.admission.take_over(&binding, delete_state)).await?;
+        self.problems.clear(ProblemReason::BindingFailed);
+        *tasks = self.spawn_leader_tasks();
+        tokio::select! {
+            () = self.admission.hold(&binding) => self.unbound.notify_waiters(),
+            result = tasks.join_next() => tracing::error!(?result, "a leader task exited; restarting all leader tasks"),
+        }
+        Ok(())
     }
 
     /// Spawns the Lease holder's tasks. They run until the set is dropped.
@@ -227,14 +292,21 @@ impl MemberController {
             resync: Arc::clone(&self.resync),
             query_runner: Arc::clone(&self.query_runner),
             connected: Arc::clone(&connected),
+            problems: Arc::clone(&self.problems),
             metrics: Arc::clone(&self.metrics),
         };
         let mut tasks = JoinSet::new();
         spawn(&mut tasks, stream.run());
         spawn(&mut tasks, heartbeat::send_heartbeats(self.member.clone(), Arc::clone(&self.hub)));
         let (client, hub) = (self.client.clone(), Arc::clone(&self.hub));
-        let registration =
-            heartbeat::register(self.member.clone(), client, hub, self.query_runner.has_prometheus(), connected);
+        let registration = heartbeat::register(
+            self.member.clone(),
+            client,
+            hub,
+            self.query_runner.has_prometheus(),
+            connected,
+            Arc::clone(&self.problems),
+        );
         spawn(&mut tasks, registration);
         let (outbox, hub) = (Arc::clone(&self.outbox), Arc::clone(&self.hub));
         spawn(&mut tasks, async move { outbox.run(&hub).await });
@@ -250,6 +322,7 @@ impl MemberController {
         );
         let watch_registry = Arc::clone(&self.reconciler.watch_registry);
         spawn(&mut tasks, watches::objects::run(self.client.clone(), watch_registry, Arc::clone(&queue)));
+        spawn(&mut tasks, self.reconciler.applier.state_store.clone().run_cleanup());
         spawn(&mut tasks, worker::run(cache, queue, Arc::clone(&self.reconciler)));
         tasks
     }

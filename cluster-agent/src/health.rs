@@ -5,6 +5,7 @@
 
 pub mod causes;
 mod custom_checks;
+pub mod disruption;
 mod flux;
 pub mod inspector;
 pub mod live_objects;

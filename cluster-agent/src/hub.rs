@@ -5,10 +5,12 @@
 //! never contacts the hub's API server.
 
 pub mod accept;
+pub mod admission;
 pub mod heartbeat;
 pub mod identity;
 pub mod lines;
 pub mod outbox;
+pub mod problems;
 mod progress;
 pub mod prometheus_query;
 pub mod resync;
@@ -63,10 +65,17 @@ impl Error {
         }
     }
 
+    /// Returns true if the hub does not consider this cluster to be the one that the member is bound to.
+    pub fn is_not_bound(&self) -> bool {
+        matches!(self, Self::Status { status: StatusCode::PRECONDITION_FAILED, .. })
+    }
+
     /// Returns true if the hub rejected the request, so that retrying it unchanged would fail again.
     pub fn is_rejection(&self) -> bool {
         match self {
-            Self::Status { status, .. } => status.is_client_error() && ![408, 421, 425, 429].contains(&status.as_u16()),
+            Self::Status { status, .. } => {
+                status.is_client_error() && ![408, 412, 421, 425, 429].contains(&status.as_u16())
+            }
             Self::Unreachable { .. } | Self::NoUrls => false,
         }
     }
@@ -78,12 +87,22 @@ pub struct HubClient {
     http_client: Client,
     urls: Vec<Url>,
     preferred_index: AtomicUsize,
+    /// The value of [`crds::BINDING_HEADER`].
+    binding: parking_lot::Mutex<String>,
+    /// Notified when the hub does not accept that binding.
+    binding_refused: tokio::sync::Notify,
 }
 
 impl HubClient {
     /// Creates a client for the replicas at the given base URLs. `http_client` presents the client certificate.
     pub fn new(http_client: Client, urls: Vec<Url>) -> Self {
-        Self { http_client, urls, preferred_index: AtomicUsize::new(0) }
+        Self {
+            http_client,
+            urls,
+            preferred_index: AtomicUsize::new(0),
+            binding: parking_lot::Mutex::default(),
+            binding_refused: tokio::sync::Notify::new(),
+        }
     }
 
     /// Sets the replica that is tried first, which is the one that the stream is connected to.
@@ -114,7 +133,7 @@ impl HubClient {
         let mut failure = Error::NoUrls;
         for offset in 0..self.urls.len() {
             match self.post_to(first.wrapping_add(offset), path, body).await {
-                Err(error) if !error.is_rejection() => failure = error,
+                Err(error) if !error.is_rejection() && !error.is_not_bound() => failure = error,
                 result => return result,
             }
         }
@@ -129,15 +148,26 @@ impl HubClient {
     ) -> Result<reqwest::Response, Error> {
         let url = self.url(index, path).ok_or(Error::NoUrls)?;
         let sent = self
-            .http_client
-            .post(url.clone())
+            .with_binding(self.http_client.post(url.clone()))
             .headers(telemetry::trace_headers())
             .timeout(REQUEST_TIMEOUT)
             .json(body)
             .send()
             .await;
         let response = sent.map_err(|source| Error::Unreachable { url: url.clone(), source })?;
-        if response.status().is_success() { Ok(response) } else { Err(status_error(url, response).await) }
+        if response.status().is_success() { Ok(response) } else { Err(self.rejection(url, response).await) }
+    }
+
+    fn with_binding(&self, request: reqwest::RequestBuilder) -> reqwest::RequestBuilder {
+        request.header(crds::BINDING_HEADER, self.binding.lock().as_str())
+    }
+
+    /// Converts an error response, and has the binding checked if the hub did not accept it.
+    async fn rejection(&self, url: Url, response: reqwest::Response) -> Error {
+        if response.status() == StatusCode::PRECONDITION_FAILED {
+            self.binding_refused.notify_one();
+        }
+        status_error(url, response).await
     }
 
     fn url(&self, index: usize, path: &str) -> Option<Url> {

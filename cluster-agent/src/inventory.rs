@@ -32,6 +32,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::resource;
 
+pub(crate) use plan::ExistingMember;
 pub use run::run;
 pub use sync::InventorySyncer;
 
@@ -109,7 +110,8 @@ pub struct Unreadable {
     pub message: String,
 }
 
-/// The inventory and the origin that a member belongs to. Only an operator changes the owner of an existing member.
+/// The inventory and the origin that a member belongs to. Only an operator changes the owner of an existing member,
+/// except that a member follows its context to a renamed kubeconfig file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) inventory: String,

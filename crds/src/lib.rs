@@ -33,8 +33,10 @@ pub use common::parsed_size::parsed_size;
 pub use common::text::{LOG_HINT, one_line, shorten_message, truncate_middle};
 pub use common::time::{micro_time_from_millis, millis_from_time, time_from_millis};
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};
+pub use protocol::binding::*;
 pub use protocol::enrollment::*;
 pub use protocol::member_query::{MemberQuery, MemberQueryResponse, QueryResult};
+pub use protocol::problem::*;
 pub use protocol::report::{
     AgentInfo, AssignmentEvent, Heartbeat, Heartbeats, Leader, RegisterRequest, Report, Reports, Upload,
 };
@@ -43,11 +45,13 @@ pub use v1alpha1::action::{
 };
 pub use v1alpha1::analysis::{
     AlertGate, Analysis, Compare, Confidence, ControlGroup, MeasuredFrom, Metric, OnNoData, ParsePercentageError,
-    Percentage, PrometheusRef, SuccessRate, Watchdog,
+    Percentage, PrometheusRef, QueryLanguage, SuccessRate, Watchdog,
 };
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
+pub use v1alpha1::assignment::inherited::{DeletedRollout, Inherited};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
+pub use v1alpha1::assignment::pod_state::PodState;
 pub use v1alpha1::assignment::{
     AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RolloutAssignment,
     RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,

@@ -41,7 +41,9 @@ spec:
   ingress:
   - ports:
     - port: agents
+      protocol: TCP
     - port: operations
+      protocol: TCP
   podSelector:
     matchLabels:
       app.kubernetes.io/name: global-controller
@@ -90,8 +92,8 @@ data:
   config.yaml: |
     dataDir: /var/lib/global-controller/store
     hub:
-      namespace: rollout-system
-      member: hub
+      namespace: "rollout-system"
+      member: "hub"
     listen:
       agents: "0.0.0.0:7443"
       dashboard: "127.0.0.1:8080"
@@ -218,6 +220,24 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: global-controller-discovery
+rules:
+- apiGroups:
+  - rbac.authorization.k8s.io
+  resourceNames:
+  - global-controller
+  resources:
+  - clusterrolebindings
+  verbs:
+  - get
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: cluster-agent-remote
 rules:
 - apiGroups:
@@ -251,6 +271,23 @@ subjects:
 - kind: ServiceAccount
   name: global-controller
   namespace: rollout-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-discovery
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: global-controller-discovery
+subjects:
+- apiGroup: rbac.authorization.k8s.io
+  kind: Group
+  name: system:authenticated
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -345,7 +382,7 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
-  name: global-controller
+  name: global-controller-events
   namespace: default
 rules:
 - apiGroups:
@@ -454,12 +491,12 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
-  name: global-controller
+  name: global-controller-events
   namespace: default
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: global-controller
+  name: global-controller-events
 subjects:
 - kind: ServiceAccount
   name: global-controller
@@ -585,10 +622,12 @@ spec:
         - name: CONTROLLER_ID
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: metadata.name
         - name: POD_IP
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: status.podIP
         image: registry.example.com/global-controller:0.1.0
         imagePullPolicy: IfNotPresent
@@ -682,6 +721,7 @@ spec:
       resources:
         requests:
           storage: 10Gi
+      volumeMode: Filesystem
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -718,12 +758,13 @@ spec:
       - rolebindings
       - clusterroles
       - clusterrolebindings
+      scope: '*'
   validations:
   - expression: '!(has(request.namespace) && request.namespace in variables.hubNamespaces) && !(has(dyn(object).subjects) && dyn(object).subjects.exists(subject, has(subject.namespace) && subject.namespace in variables.hubNamespaces))'
-    message: the agent may not run or have permissions in the hub's namespaces (rollout-system, rollout-members, rollout-enrollment); install the agent on the hub with kubectl clusterrollout enroll --agent-namespace=rollout-agent, or set namespace=rollout-agent and hub.namespace=rollout-system in the rollout-member chart
+    message: the agent may not run or have permissions in the hub's namespaces (rollout-system, rollout-members, rollout-enrollment); install the agent on the hub with kubectl clusterrollout enroll --agent-namespace=rollout-agent, or install the rollout-member chart into namespace rollout-agent with hub.namespace=rollout-system
     reason: Forbidden
   - expression: request.resource.resource != 'clusterrolebindings' || object.metadata.?annotations[?'rollout.example.com/controller-namespace'].orValue('') == 'rollout-system'
-    message: the agent's admission policy does not protect the controller's namespace rollout-system; install the agent on the hub with kubectl clusterrollout enroll --agent-namespace=rollout-agent, or set namespace=rollout-agent and hub.namespace=rollout-system in the rollout-member chart
+    message: the agent's admission policy does not protect the controller's namespace rollout-system; install the agent on the hub with kubectl clusterrollout enroll --agent-namespace=rollout-agent, or install the rollout-member chart into namespace rollout-agent with hub.namespace=rollout-system
     reason: Forbidden
   - expression: request.resource.resource != 'clusterroles' || dyn(object).rules == null || !dyn(object).rules.exists(rule, has(rule.resources) && 'pods/log' in rule.resources)
     message: the agent on the hub may not read logs in all namespaces; in the rollout-member chart, set failures.logLines=0, or set workloads.namespaces and no manifests.cluster.rules
@@ -762,6 +803,7 @@ spec:
       - customresourcedefinitions
       - clusterscoperollouts
       - memberclusters
+      scope: '*'
   validations:
   - expression: '(has(object.metadata.ownerReferences) ? dyn(object.metadata.ownerReferences) : dyn([])) == (oldObject != null && has(oldObject.metadata.ownerReferences) ? dyn(oldObject.metadata.ownerReferences) : dyn([]))'
     message: the controller may not change metadata.ownerReferences, because the garbage collector could then delete the object
@@ -804,6 +846,7 @@ spec:
       - DELETE
       resources:
       - clusterscoperollouts
+      scope: '*'
   validations:
   - expression: variables.remaining0.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining0[0].split('/')[0]).name(variables.remaining0[0].split('/')[1]) .check('deploy').allowed()
     messageExpression: 'variables.denial + (variables.remaining0[0] != ''namespaces/*'' ? variables.remaining0[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
@@ -926,6 +969,7 @@ spec:
       - CREATE
       resources:
       - rolloutactions
+      scope: '*'
   validations:
   - expression: object.spec.user == request.userInfo.username
     messageExpression: '''spec.user is "'' + object.spec.user + ''", but you are "'' + request.userInfo.username + ''"; set it to your own username'''
@@ -1054,6 +1098,7 @@ spec:
       - UPDATE
       resources:
       - rolloutactions
+      scope: '*'
   validations:
   - expression: '!has(object.metadata.finalizers) && !has(object.metadata.ownerReferences)'
     message: an action may not have finalizers or ownerReferences; remove them
@@ -1095,6 +1140,7 @@ spec:
       - DELETE
       resources:
       - clusterscoperollouts
+      scope: '*'
   validations:
   - expression: variables.approvalsPreserved || variables.remaining0.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining0[0].split('/')[0]).name(variables.remaining0[0].split('/')[1]) .check('approve').allowed()
     messageExpression: 'variables.denial + (variables.remaining0[0] != ''namespaces/*'' ? variables.remaining0[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
@@ -1239,6 +1285,7 @@ spec:
       resources:
       - clusterscoperollouts
       - memberclusters
+      scope: '*'
   validations:
   - expression: object.spec == oldObject.spec
     message: the controller's ServiceAccount may only change metadata and status, not the spec
@@ -1267,6 +1314,7 @@ spec:
       - UPDATE
       resources:
       - memberclusters/status
+      scope: '*'
   validations:
   - expression: dyn(oldObject).?spec.?connection.?type.orValue('') == 'Kubeconfig' && variables.statuses.all(item, item.all(key, key == 'conditions' || variables.statuses[0][?key] == variables.statuses[1][?key])) && variables.conditions.all(list, list.all(item, item.type == 'Connected' || (item in variables.conditions[0] && item in variables.conditions[1])))
     message: a remote agent may only set the Connected condition of agentless members
@@ -1303,6 +1351,7 @@ spec:
       - CREATE
       resources:
       - serviceaccounts/token
+      scope: '*'
   validations:
   - expression: dyn(object).spec.audiences == ['rollout.example.com/enrollment'] && dyn(object).spec.expirationSeconds <= 600
     message: a remote agent may only request tokens for the audience rollout.example.com/enrollment that expire after 600 seconds

@@ -5,7 +5,9 @@ kind: ServiceAccount
 metadata:
   annotations: {}
   labels:
+    app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-uninstall
   namespace: rollout-system
 ---
@@ -13,6 +15,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   annotations: {}
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-uninstall
 rules:
 - apiGroups:
@@ -28,6 +34,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   annotations: {}
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-uninstall
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -42,6 +52,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   annotations: {}
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-uninstall
   namespace: rollout-system
 rules:
@@ -64,6 +78,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   annotations: {}
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-uninstall
   namespace: rollout-system
 roleRef:
@@ -79,6 +97,10 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   annotations: {}
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-uninstall
   namespace: rollout-system
 spec:
@@ -112,10 +134,12 @@ spec:
             drop:
             - ALL
           readOnlyRootFilesystem: true
+      enableServiceLinks: false
       nodeSelector:
         kubernetes.io/os: linux
       restartPolicy: Never
       securityContext:
+        fsGroup: 65532
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532

@@ -78,6 +78,14 @@ rules:
   verbs:
   - patch
 - apiGroups:
+  - batch
+  resources:
+  - cronjobs
+  verbs:
+  - get
+  - watch
+  - patch
+- apiGroups:
   - rollout.example.com
   resources:
   - rolloutassignments
@@ -97,6 +105,14 @@ rules:
   - get
   - patch
   - update
+- apiGroups:
+  - ''
+  resourceNames:
+  - kube-system
+  resources:
+  - namespaces
+  verbs:
+  - get
 - apiGroups:
   - ''
   resources:
@@ -200,6 +216,7 @@ rules:
   - configmaps
   verbs:
   - get
+  - list
   - create
   - update
   - delete
@@ -300,14 +317,17 @@ spec:
         - name: POD_NAME
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: metadata.name
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: metadata.namespace
         - name: POD_IP
           valueFrom:
             fieldRef:
+              apiVersion: v1
               fieldPath: status.podIP
         - name: CLUSTER_AGENT_MEMBER
           valueFrom:
@@ -409,6 +429,7 @@ spec:
       - configmaps
       - pods
       - secrets
+      scope: '*'
     - apiGroups:
       - apps
       apiVersions:
@@ -421,6 +442,18 @@ spec:
       - daemonsets
       - deployments
       - statefulsets
+      scope: '*'
+    - apiGroups:
+      - batch
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      resources:
+      - cronjobs
+      scope: '*'
     - apiGroups:
       - coordination.k8s.io
       apiVersions:
@@ -431,6 +464,7 @@ spec:
       - DELETE
       resources:
       - leases
+      scope: '*'
     - apiGroups:
       - apiextensions.k8s.io
       apiVersions:
@@ -441,6 +475,7 @@ spec:
       - DELETE
       resources:
       - customresourcedefinitions
+      scope: '*'
     - apiGroups:
       - rollout.example.com
       apiVersions:
@@ -451,6 +486,7 @@ spec:
       - DELETE
       resources:
       - rolloutassignments
+      scope: '*'
   validations:
   - expression: variables.inAgentNamespace || !(variables.target in ["rollout-members","rollout-enrollment"] + [variables.controllerNamespace])
     messageExpression: '''the agent may not change objects in namespace '' + variables.target + '', which is reserved for the hub'''
@@ -486,7 +522,7 @@ spec:
     name: objectName
   - expression: 'variables.resource == ''/namespaces'' ? variables.objectName : has(request.namespace) ? request.namespace : '''''
     name: target
-  - expression: variables.target == 'rollout-system'
+  - expression: variables.target == request.userInfo.username.split(':')[2]
     name: inAgentNamespace
   - expression: '!variables.inAgentNamespace && ( (variables.target != ''kube-system'' && variables.resource in []))'
     name: manifestsEnabled
@@ -504,7 +540,7 @@ spec:
     name: labelsAndAnnotationsUnchanged
   - expression: '''rollout-system'''
     name: controllerNamespace
-  - expression: (variables.resource in ['apps/daemonsets', 'apps/deployments', 'apps/statefulsets'] && request.operation == 'UPDATE') || (variables.resource == '/pods' && request.operation == 'DELETE')
+  - expression: (variables.resource in ['apps/daemonsets', 'apps/deployments', 'apps/statefulsets', 'batch/cronjobs'] && request.operation == 'UPDATE') || (variables.resource == '/pods' && request.operation == 'DELETE')
     name: isImageRollout
   - expression: variables.resource == 'apiextensions.k8s.io/customresourcedefinitions'
     name: isCrd
@@ -539,11 +575,25 @@ spec:
       - deployments
       - statefulsets
       - daemonsets
+      scope: '*'
+    - apiGroups:
+      - batch
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - cronjobs
+      scope: '*'
   validations:
   - expression: variables.manifestsEnabled || oldObject != null
     message: the agent may not create workloads in namespaces where manifests are not enabled
     reason: Forbidden
   - expression: variables.skipComparison || ( variables.old.all(key, key in ['template'] || (key in variables.new && variables.old[key] == variables.new[key])) && variables.new.all(key, key in ['template'] || key in variables.old) && variables.oldTemplate.all(key, key in ['spec'] || (key in variables.newTemplate && variables.oldTemplate[key] == variables.newTemplate[key])) && variables.newTemplate.all(key, key in ['spec'] || key in variables.oldTemplate) && variables.oldPod.all(key, key in ['containers', 'initContainers'] || (key in variables.newPod && variables.oldPod[key] == variables.newPod[key])) && variables.newPod.all(key, key in ['containers', 'initContainers'] || key in variables.oldPod))
+    message: the agent may only change container images in this workload; to allow other changes, enable manifests for its kind and namespace in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.skipComparison || !variables.isCronJob || ( variables.oldSpec.all(key, key in ['jobTemplate'] || (key in variables.newSpec && variables.oldSpec[key] == variables.newSpec[key])) && variables.newSpec.all(key, key in ['jobTemplate'] || key in variables.oldSpec) && variables.oldSpec.jobTemplate.all(key, key in ['spec'] || (key in variables.newSpec.jobTemplate && variables.oldSpec.jobTemplate[key] == variables.newSpec.jobTemplate[key])) && variables.newSpec.jobTemplate.all(key, key in ['spec'] || key in variables.oldSpec.jobTemplate))
     message: the agent may only change container images in this workload; to allow other changes, enable manifests for its kind and namespace in the rollout-member chart
     reason: Forbidden
   - expression: variables.skipComparison || (!has(variables.oldPod.containers) && !has(variables.newPod.containers)) || (has(variables.oldPod.containers) && has(variables.newPod.containers) && variables.oldPod.containers.map(old, old.name) == variables.newPod.containers.map(new, new.name) && variables.newPod.containers.all(new, variables.oldPod.containers.exists(old, old.name == new.name && old.all(key, key in ['image'] || (key in new && old[key] == new[key])) && new.all(key, key in ['image'] || key in old))))
@@ -562,7 +612,7 @@ spec:
     name: objectName
   - expression: 'variables.resource == ''/namespaces'' ? variables.objectName : has(request.namespace) ? request.namespace : '''''
     name: target
-  - expression: variables.target == 'rollout-system'
+  - expression: variables.target == request.userInfo.username.split(':')[2]
     name: inAgentNamespace
   - expression: '!variables.inAgentNamespace && ( (variables.target != ''kube-system'' && variables.resource in []))'
     name: manifestsEnabled
@@ -578,17 +628,23 @@ spec:
     name: ownAnnotations
   - expression: variables.oldLabels.all(key, key in [] || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in [] || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
     name: labelsAndAnnotationsUnchanged
+  - expression: variables.resource == 'batch/cronjobs'
+    name: isCronJob
   - expression: dyn(oldObject.spec)
-    name: old
+    name: oldSpec
   - expression: dyn(object.spec)
+    name: newSpec
+  - expression: 'variables.isCronJob ? variables.oldSpec.jobTemplate.spec : variables.oldSpec'
+    name: old
+  - expression: 'variables.isCronJob ? variables.newSpec.jobTemplate.spec : variables.newSpec'
     name: new
-  - expression: dyn(oldObject.spec.template.spec)
+  - expression: variables.old.template.spec
     name: oldPod
-  - expression: dyn(object.spec.template.spec)
+  - expression: variables.new.template.spec
     name: newPod
-  - expression: dyn(oldObject.spec.template)
+  - expression: variables.old.template
     name: oldTemplate
-  - expression: dyn(object.spec.template)
+  - expression: variables.new.template
     name: newTemplate
   - expression: variables.manifestsEnabled || oldObject == null
     name: skipComparison

@@ -1,9 +1,10 @@
 //! Generates the Kustomize bases from the charts, rendered with default values and without Helm-specific metadata. A
-//! single source keeps both installation methods identical.
+//! single source keeps both installation methods identical. Also generates the files that the charts copy from
+//! elsewhere.
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use crate::assets::Assets;
@@ -22,7 +23,38 @@ const HELM_LABELS: [&str; 3] = ["helm.sh/chart", "app.kubernetes.io/managed-by",
 /// Annotation that marks Helm hooks, such as the post-delete hook.
 const HOOK_ANNOTATION: &str = "helm.sh/hook";
 
-/// Returns the path and expected content of every generated file.
+/// Values that `null` removes, as in other charts. Every other absent value gets its default.
+const REMOVABLE_VALUES: [&str; 3] = ["podSecurityContext", "resources", "tolerations"];
+
+/// Returns the path and expected content of the generated files in the charts. The bases depend on these files.
+pub fn chart_files() -> Result<Vec<(PathBuf, String)>> {
+    let charts = repository().join("deploy/charts");
+    let read =
+        |file: &str| std::fs::read_to_string(charts.join(file)).with_context(|| format!("failed to read {file}"));
+    // Template names are global in a parent chart, which may combine different versions of the two charts.
+    let common = read("rollout-hub/templates/_common.tpl")?.replace("\"rollout-hub.", "\"rollout-member.");
+    let header = "{{- /* Generated from the hub chart by `make bases`. Do not edit. */ -}}";
+    let mut files = vec![(charts.join("rollout-member/templates/_common.tpl"), format!("{header}\n\n{common}"))];
+    for (_, chart, _) in BASES {
+        let mut defaults: Value = crds::yaml::from_str(&read(&format!("{chart}/values.yaml"))?)?;
+        strip_removable_values(&mut defaults);
+        let header = "# Generated from values.yaml by `make bases`. Do not edit.";
+        files.push((
+            charts.join(chart).join("files/defaults.yaml"),
+            format!("{header}\n{}", crds::yaml::to_string(&defaults)?),
+        ));
+    }
+    Ok(files)
+}
+
+fn strip_removable_values(values: &mut Value) {
+    if let Value::Object(values) = values {
+        values.retain(|key, _| !REMOVABLE_VALUES.contains(&key.as_str()));
+        values.values_mut().for_each(strip_removable_values);
+    }
+}
+
+/// Returns the path and expected content of the generated files in the bases.
 pub async fn files(assets: &Assets) -> Result<Vec<(PathBuf, String)>> {
     let mut files = Vec::new();
     for (base, chart, values) in BASES {

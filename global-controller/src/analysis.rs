@@ -25,5 +25,5 @@ pub use crate::common::metrics::QueryMetrics;
 pub(crate) use member_queries::MemberQueries;
 pub use prometheus_query::{EvalTimes, Labels, QueryFailure, QueryOutput};
 pub use queries::{SourceQuery, run_queries};
-pub(crate) use scheduler::{Measurer, lookback_violation, run as measure, source_queries, to_prometheus_result};
+pub(crate) use scheduler::{Measurer, run as measure, run_requests, source_queries, to_prometheus_result};
 pub use sources::Sources;

@@ -7,13 +7,14 @@
 //! A writer sends its notification on the bus before it releases the lock, so a reader that sees a change also finds
 //! its notification. The lock order is member facts, hub cache, store mirror, liveness.
 
+pub(crate) mod binding;
 pub(crate) mod bus;
 mod claims;
 pub(crate) mod enrollment;
 pub(crate) mod hub;
 pub(crate) mod incidents;
 pub(crate) mod liveness;
-mod member_facts;
+pub(crate) mod member_facts;
 pub(crate) mod mirror;
 pub(crate) mod settings;
 pub(crate) mod snapshot;

@@ -10,8 +10,10 @@ pub(crate) mod webhook;
 
 use std::sync::Arc;
 
+use crds::RolloutAssignment;
 use store::{EmbeddedStore, Store};
 
+use crate::cache::mirror::Mirror;
 use crate::cache::{SharedHub, SharedMirror};
 use manifests::PayloadCache;
 
@@ -28,4 +30,10 @@ pub(crate) struct AssignmentSource {
 fn min_epoch(store: &Store, stored_epoch: Option<i64>) -> i64 {
     let embedded_epoch = store.embedded().map_or(1, EmbeddedStore::epoch);
     stored_epoch.unwrap_or(0).max(i64::try_from(embedded_epoch).unwrap_or(i64::MAX))
+}
+
+/// Returns whether the assignment was made for the cluster that its recipient is bound to now (rule 53).
+fn has_current_binding(mirror: &Mirror, recipient: &str, assignment: &RolloutAssignment) -> bool {
+    let record = mirror.bindings.record(recipient);
+    record.is_none_or(|record| record.binding.serial == assignment.spec.binding.serial && record.duplicate_of.is_none())
 }

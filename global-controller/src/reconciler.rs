@@ -4,6 +4,7 @@
 //!
 //! "Member facts" are the [`MemberInfo`] of all members, which every decision takes as input.
 
+pub(crate) mod binding;
 mod commit;
 pub(crate) mod consistency;
 pub(crate) mod epoch;
@@ -210,6 +211,7 @@ impl<'a> Driver<'a> {
         if resync {
             *resync_at = now + RESYNC_INTERVAL;
             self.latest_decisions.clear();
+            commit::delete_expired_states(self.store, &self.caches.mirror, self.term_fence, clock::now_millis()).await;
         }
         let mut uids = self.affected_rollouts(dirty, resync);
         uids.extend(self.requeue_at.iter().filter(|(_, at)| **at <= now).map(|(uid, _)| uid.clone()));

@@ -40,6 +40,24 @@ pub(crate) struct Connection {
     pub as_groups: Vec<String>,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct RebindArguments {
+    /// Name of the MemberCluster
+    pub name: String,
+    /// The ID of the new cluster. Defaults to the ID that the agent reports (status.observedClusterID)
+    #[arg(long, value_name = "UID", conflicts_with_all = ["ignore", "unbound"])]
+    pub cluster_id: Option<String>,
+    /// Declare the cluster to be a clone that differs from other members with the same ID
+    #[arg(long)]
+    pub distinct: bool,
+    /// Leave the member out of all rollouts for as long as it is a duplicate
+    #[arg(long, conflicts_with_all = ["distinct", "unbound"])]
+    pub ignore: bool,
+    /// Remove the binding, so that the member works although its agent cannot read the ID
+    #[arg(long)]
+    pub unbound: bool,
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Display one or many rollouts
@@ -145,6 +163,21 @@ pub(crate) enum Command {
   # Check whether you can approve the rollout checkout
   kubectl clusterrollout can-i approve --rollout=checkout")]
     CanI(CanIArguments),
+    /// Resolve a member whose agent reaches another cluster, or the same cluster as another member
+    ///
+    /// A member is bound to the UID of its cluster's kube-system namespace. Rebinding discards the previous states and
+    /// reports of the old cluster, and the new cluster gets the accepted revision of each rollout. For a member that needs
+    /// no resolution, prints the cluster ID and changes nothing.
+    #[command(after_help = "Examples:
+  # Accept the cluster that was rebuilt under the name prod-eu
+  kubectl clusterrollout rebind prod-eu
+
+  # Declare that store-20, which was cloned from another member's disk, is a cluster of its own
+  kubectl clusterrollout rebind store-20 --distinct
+
+  # Leave a second name for the same cluster out of all rollouts
+  kubectl clusterrollout rebind shop-node-1 --ignore")]
+    Rebind(RebindArguments),
     /// Add a cluster to the fleet, or re-enroll it.
     ///
     /// Creates the MemberCluster on the hub and installs the agent in the cluster, with a single-use token that the
@@ -296,9 +329,9 @@ pub(crate) struct ControllerOptions {
     /// pods/portforward permission
     #[arg(long = "controller", value_name = "URL", env = "CLUSTERROLLOUT_CONTROLLER")]
     pub url: Option<String>,
-    /// Namespace in which the controller is installed
-    #[arg(long = "controller-namespace", value_name = "NAME", default_value = "rollout-system")]
-    pub namespace: String,
+    /// Namespace of the controller on the hub. Detected by default
+    #[arg(long = "controller-namespace", value_name = "NAME")]
+    pub namespace: Option<String>,
     /// Port of the controller's dashboard listener
     #[arg(long = "controller-port", value_name = "PORT", default_value_t = 8080)]
     pub dashboard_port: u16,
@@ -378,11 +411,11 @@ pub(crate) struct EnrollArguments {
     /// Seconds to wait for the controller to start and for the agent to connect. Zero means do not wait
     #[arg(long = "wait", value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(0..=MAX_WAIT_SECONDS))]
     pub wait_seconds: u64,
-    /// Namespace of the controller on the hub
-    #[arg(long = "controller-namespace", value_name = "NAME", default_value = "rollout-system", value_parser = parse_dns_label)]
-    pub namespace: String,
+    /// Namespace of the controller on the hub. Detected by default
+    #[arg(long, value_name = "NAME", value_parser = parse_dns_label)]
+    pub controller_namespace: Option<String>,
     /// Namespace of the agent in the cluster. Defaults to the namespace of an existing agent, then to rollout-agent on
-    /// the hub and to --controller-namespace in other clusters. On the hub, the controller's namespace is rejected
+    /// the hub and to rollout-system in other clusters. On the hub, the controller's namespace is rejected
     #[arg(long, value_name = "NAME", value_parser = parse_dns_label)]
     pub agent_namespace: Option<String>,
 }

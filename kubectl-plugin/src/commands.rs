@@ -9,5 +9,6 @@ pub(crate) mod explain;
 pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod plan;
+pub(crate) mod rebind;
 pub(crate) mod runs;
 pub(crate) mod watch;

@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 
 /// Timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout of a plan request. A back-test may take two minutes.
-const PLAN_TIMEOUT: Duration = Duration::from_secs(150);
+/// Timeout of a plan request. A preflight may take 40 seconds, and a back-test two minutes.
+const PLAN_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Environment variable with a hub token, for controllers that require a login. Kubeconfig credentials are never sent
 /// to a controller.

@@ -5,6 +5,7 @@
 mod arguments;
 mod commands;
 mod controller;
+mod discovery;
 mod hub;
 mod kubectl;
 mod output;
@@ -18,7 +19,7 @@ use clap::{CommandFactory as _, Parser as _};
 use jiff::Timestamp;
 
 use arguments::{Arguments, Command};
-use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, runs, watch};
+use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, watch};
 use port_forward::connect_to_controller;
 use rollout_client::action::ActionRequest;
 use rollout_client::pause;
@@ -75,6 +76,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         }
         Command::CanI(can_i_arguments) => return can_i::run(&hub, can_i_arguments).await,
         Command::Enroll(enroll_arguments) => return enroll::run(&hub, &arguments.connection, &enroll_arguments).await,
+        Command::Rebind(rebind_arguments) => rebind::run(&hub, &rebind_arguments).await?,
         Command::Approve { name, step, options } => {
             return action::run(&hub, &name, ActionRequest::Approve { step }, &options.reason, options.wait).await;
         }

@@ -10,6 +10,7 @@ use tokio::process::Child;
 use tokio::time::timeout;
 
 use crate::arguments::{Connection, ControllerOptions};
+use crate::discovery::controller_namespace;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 
 /// Timeout for kubectl to find a pod, and to open the port.
@@ -33,7 +34,7 @@ pub(crate) async fn connect_to_controller(
 ) -> Result<ControllerAddress> {
     match &controller.url {
         Some(url) => Ok(ControllerAddress { url: url.clone(), port_forward: None }),
-        None => start_port_forward(connection, controller).await,
+        None => forward_to_pod(connection, controller, None).await,
     }
 }
 
@@ -55,11 +56,20 @@ async fn find_pod(connection: &Connection, namespace: &str) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// Starts a port-forward from a free local port.
-async fn start_port_forward(connection: &Connection, controller: &ControllerOptions) -> Result<ControllerAddress> {
+/// Starts a port-forward from a free local port to `pod`, or else to any controller pod.
+pub(crate) async fn forward_to_pod(
+    connection: &Connection,
+    controller: &ControllerOptions,
+    pod: Option<&str>,
+) -> Result<ControllerAddress> {
+    let namespace = controller_namespace(connection, controller.namespace.as_deref()).await?;
     let mut command = kubectl(connection);
-    command.args(["port-forward", "--address=127.0.0.1", "--namespace", &controller.namespace]);
-    command.arg(find_pod(connection, &controller.namespace).await?).arg(format!(":{}", controller.dashboard_port));
+    command.args(["port-forward", "--address=127.0.0.1", "--namespace", &namespace]);
+    let pod = match pod {
+        Some(pod) => format!("pod/{pod}"),
+        None => find_pod(connection, &namespace).await?,
+    };
+    command.arg(pod).arg(format!(":{}", controller.dashboard_port));
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

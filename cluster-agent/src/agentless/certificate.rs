@@ -17,6 +17,7 @@ use mtls::{CaBundles, CaError, Credentials, Identity, Role};
 use super::RemoteAgentSettings;
 use crate::cluster::{self, call};
 use crate::common::logging::with_causes;
+use crate::common::problems::Problems;
 use crate::hub::identity;
 use crate::hub::{self, HubClient};
 
@@ -53,6 +54,7 @@ pub(super) async fn run_renewal(
     settings: RemoteAgentSettings,
     hub_kube_client: Client,
     identity: Arc<Identity>,
+    problems: Arc<Problems>,
 ) -> &'static str {
     let mut last_error = None;
     loop {
@@ -63,6 +65,7 @@ pub(super) async fn run_renewal(
             None if identity.credentials().is_some_and(|current| current.renew_at() > SystemTime::now()) => Ok(None),
             None => request_certificate(&settings, &hub_kube_client).await.map(Some),
         };
+        problems.record(crds::ProblemReason::EnrollmentFailed, &renewed);
         match renewed {
             Ok(credentials) => {
                 if let Some(credentials) = credentials {

@@ -24,6 +24,8 @@ pub(super) enum Connectivity {
     Failed,
     /// The member's API server sent more than the limits allow.
     LimitExceeded,
+    /// The remote agent has no certificate for the controller, or cannot reach the controller.
+    NoController,
 }
 
 impl Connectivity {
@@ -32,6 +34,7 @@ impl Connectivity {
             Self::Succeeded => ("True", "ConnectionSucceeded"),
             Self::Failed => ("False", "ConnectionFailed"),
             Self::LimitExceeded => ("False", "ResponseLimitExceeded"),
+            Self::NoController => ("False", "ControllerUnreachable"),
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::cluster::{self, call};
 use crate::common::backoff::{Backoff, jitter};
 use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
+use crate::common::problems::Problems;
 use crate::controller::{self, MemberController};
 use crate::hub::HubClient;
 
@@ -36,6 +37,8 @@ pub(super) struct RemoteAgentContext {
     pub http_client: reqwest::Client,
     pub identity: Arc<Identity>,
     pub metrics: Arc<Metrics>,
+    /// The failure to obtain the certificate, which blocks all members.
+    pub problems: Arc<Problems>,
 }
 
 /// One member and its current credentials. `None` means that the member must be released.
@@ -105,12 +108,8 @@ async fn manage_member(
         namespace.clone_into(&mut settings.namespace);
         namespace.clone_into(&mut settings.policy.agent_namespace);
     }
-    let connect = async {
-        let client =
-            cluster::client_from_kubeconfig(access?.kubeconfig()).await.map_err(|error| with_causes(&error))?;
-        ensure_prerequisites(&client, &settings.namespace).await?;
-        Ok(client)
-    };
+    let connect =
+        async { cluster::client_from_kubeconfig(access?.kubeconfig()).await.map_err(|error| with_causes(&error)) };
     let client = tokio::select! {
         () = stop.cancelled() => return None,
         connected = connect => match connected {
@@ -126,8 +125,31 @@ async fn manage_member(
         metrics: Arc::clone(&context.metrics),
     };
     let (controller, writer) = MemberController::new(member, &settings, member_context);
+    // Nothing may be written to the wrong cluster, not even the Lease, which another member may need.
+    let admitted = async {
+        let admission = async {
+            context.identity.wait_for_credentials().await;
+            controller.admission.wait().await
+        };
+        tokio::select! {
+            admitted = admission => admitted.map_err(|error| with_causes(&error))?,
+            reason = watch_refused_connection(context, &controller, &client, budget, condition) => return Err(reason),
+        };
+        ensure_prerequisites(&client, &settings.namespace).await
+    };
+    if let Err(reason) = stop.run_until_cancelled(admitted).await? {
+        return Some(reason);
+    }
+    let release = stop.child_token();
+    let release_when_unbound = async {
+        controller.unbound.notified().await;
+        release.cancel();
+        std::future::pending().await
+    };
     tokio::select! {
-        result = controller.run(writer, &context.identity, stop) => result.err().map(|result| with_causes(&result)),
+        never = release_when_unbound => never,
+        never = controller.report_problems(&context.identity, None) => never,
+        result = controller.run(writer, &context.identity, &release) => result.err().map(|result| with_causes(&result)),
         reason = watch_connection(&client, budget, condition) => Some(reason),
     }
 }
@@ -147,6 +169,28 @@ async fn watch_connection(client: &Client, budget: &Budget, condition: &mut Conn
         condition.set(connectivity, &message).await;
         let _ = tokio::time::timeout(CHECK_INTERVAL, budget.violated()).await;
     }
+}
+
+/// Like [`watch_connection`], once the hub has refused the cluster. Until then, the prerequisites may still fail, and
+/// only a controller that does not answer is reported.
+async fn watch_refused_connection(
+    context: &RemoteAgentContext,
+    controller: &MemberController,
+    client: &Client,
+    budget: &Budget,
+    condition: &mut ConnectedConditionWriter,
+) -> String {
+    while !controller.admission.is_refused.load(std::sync::atomic::Ordering::Relaxed) {
+        let has_certificate = context.identity.credentials().is_some();
+        if let Some(problem) =
+            context.problems.current(|_| !has_certificate).or_else(|| controller.problems.current(|_| true))
+        {
+            let message = format!("the remote agent is not connected to the controller: {}", problem.message);
+            condition.set(Connectivity::NoController, &message).await;
+        }
+        tokio::time::sleep(RETRY_DELAY.0).await;
+    }
+    watch_connection(client, budget, condition).await
 }
 
 /// Ensures that the member has the namespace for the agent's Lease and `ConfigMap`s, and the `RolloutAssignment` CRD.

@@ -7,19 +7,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crds::{Connection, ConnectionType};
 use kube::Client;
 use kube::config::Kubeconfig;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::MemberAccess;
-use crate::cluster::kubeconfig::MAX_BYTES;
+use super::naming::{Context, Holder, assign_names, origin_prefix};
+use super::{AccessResult, MemberAccess};
+use crate::cluster;
 use crate::common::logging::with_causes;
 use crate::inventory::{
-    ConnectionMethod, Entry, InventorySyncer, ListedCluster, Listing, Owner, Unreadable, member_name,
+    ConnectionMethod, Entry, ExistingMember, InventorySyncer, ListedCluster, Listing, Owner, Unreadable,
 };
 
+/// The member label that holds the fingerprint of its context, by which the context is found in a renamed file.
+const FINGERPRINT_LABEL: &str = "rollout.example.com/context-hash";
 /// The interval between scans of the directory.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between syncs of the members to the hub while the directory is unchanged.
@@ -35,7 +39,9 @@ pub struct KubeconfigDirSettings {
 }
 
 /// The credentials in a directory, by member name and then by origin.
-type DirMembers = BTreeMap<String, BTreeMap<String, MemberAccess>>;
+type DirMembers = BTreeMap<String, BTreeMap<String, AccessResult>>;
+/// The credentials of each context, by file name and context name.
+type Contexts = BTreeMap<(String, String), AccessResult>;
 /// The files that cannot be read, by the prefix of their origins.
 type UnreadableFiles = BTreeMap<String, Unreadable>;
 
@@ -51,13 +57,13 @@ impl KubeconfigDir {
     }
 
     /// Returns the credentials of the context that owns a member. A member that was created by hand has no owner, and
-    /// uses the only context with its name.
-    pub(super) fn access(&self, member: &str, owner: Option<&Owner>) -> Option<MemberAccess> {
+    /// uses the context that was given its name.
+    pub(super) fn access(&self, member: &str, owner: Option<&Owner>) -> Option<AccessResult> {
         let members = self.members.lock();
         let contexts = members.get(member)?;
         let access = match owner {
             Some(owner) => contexts.get(&owner.origin).filter(|_| owner.inventory == self.settings.name),
-            None => contexts.values().next().filter(|_| contexts.len() == 1),
+            None => contexts.values().next(),
         };
         access.cloned()
     }
@@ -66,31 +72,59 @@ impl KubeconfigDir {
     pub(super) async fn watch(self: Arc<Self>, hub_kube_client: Client, changes: Arc<Notify>) -> &'static str {
         // The operator chooses the files, so a context may define the hub's member.
         let mut syncer = InventorySyncer::new(&hub_kube_client, &self.settings.name, None);
-        let (mut files, mut synced_listing) = (BTreeMap::new(), None);
+        let (mut files, mut synced) = (BTreeMap::new(), None);
         let mut next_sync = Instant::now();
         loop {
             let path = self.settings.path.clone();
             let scan = tokio::task::spawn_blocking(move || read_kubeconfigs(&path, files)).await;
             let Ok((latest, unreadable)) = scan else { return "kubeconfig directory reader" };
             files = latest;
-            let (members, entries) = members_from_files(&files);
-            if *self.members.lock() != members {
-                *self.members.lock() = members;
-                changes.notify_one();
-            }
-            let listing = Listing { entries, unreadable };
-            if synced_listing.as_ref() != Some(&listing) || Instant::now() >= next_sync {
-                synced_listing = syncer.sync(&listing).await.then_some(listing);
+            let content = (contexts_in(&files), unreadable);
+            if synced.as_ref() != Some(&content) || Instant::now() >= next_sync {
+                let result = self.sync(&mut syncer, &content, &changes).await;
+                if let Err(error) = &result {
+                    tracing::warn!(error = with_causes(error), "failed to sync the kubeconfig directory");
+                }
+                synced = matches!(result, Ok(true)).then_some(content);
                 next_sync = Instant::now() + SYNC_INTERVAL;
             }
             tokio::time::sleep(SCAN_INTERVAL).await;
         }
     }
-}
 
-/// Returns the text that the origins of all contexts in a file start with.
-fn origin_prefix(file: &str) -> String {
-    format!("Context {file}/")
+    /// Names the contexts and syncs their members. Returns false if a member is not in sync yet.
+    async fn sync(
+        &self,
+        syncer: &mut InventorySyncer,
+        (contexts, unreadable): &(Contexts, UnreadableFiles),
+        changes: &Notify,
+    ) -> Result<bool, cluster::Error> {
+        let existing = syncer.list_members().await?;
+        let holders = existing.iter().map(|member| (member.name.clone(), self.holder_of(member))).collect();
+        let (members, entries) = name_contexts(contexts, unreadable, &holders);
+        for member in &existing {
+            if let (Some(Holder::Context { origin, .. }), Some(own)) =
+                (holders.get(&member.name), members.get(&member.name))
+                && let Some(new_origin) = own.keys().next().filter(|_| !own.contains_key(origin))
+            {
+                syncer.change_origin(member, new_origin).await?;
+            }
+        }
+        *self.members.lock() = members;
+        changes.notify_one();
+        Ok(syncer.sync(&Listing { entries, unreadable: unreadable.clone() }).await)
+    }
+
+    fn holder_of(&self, member: &ExistingMember) -> Holder {
+        let from_directory = Connection { connection_type: ConnectionType::Kubeconfig, ..Connection::default() };
+        match &member.owner {
+            Some(Owner { inventory, origin }) if *inventory == self.settings.name => {
+                Holder::Context { origin: origin.clone(), fingerprint: member.labels.get(FINGERPRINT_LABEL).cloned() }
+            }
+            None if member.connection == from_directory => Holder::Manual,
+            _ => Holder::Other,
+        }
+    }
 }
 
 /// Returns the kubeconfigs by file name, and the files that cannot be read.
@@ -100,13 +134,15 @@ fn read_kubeconfigs(
     dir: &Path,
     previous_files: BTreeMap<String, Kubeconfig>,
 ) -> (BTreeMap<String, Kubeconfig>, UnreadableFiles) {
-    let describe = |path: &Path, reason: &str| Unreadable {
-        source: None,
-        message: format!("'{}' cannot be read: {reason}", path.display()),
-    };
+    let describe = |message| Unreadable { source: None, message };
     let entries = match std::fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Ok(entries) => entries,
-        Err(error) => return (previous_files, [(String::new(), describe(dir, &error.to_string()))].into()),
+        Err(error) => {
+            return (
+                previous_files,
+                [(String::new(), describe(format!("'{}' cannot be read: {error}", dir.display())))].into(),
+            );
+        }
     };
     let (mut files, mut unreadable) = (BTreeMap::new(), UnreadableFiles::new());
     for path in entries.iter().map(std::fs::DirEntry::path) {
@@ -115,10 +151,10 @@ fn read_kubeconfigs(
         if name.starts_with('.') || path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             continue;
         }
-        match read_file(&path) {
+        match kubeconfig::read(&path) {
             Ok(kubeconfig) => drop(files.insert(name, kubeconfig)),
             Err(reason) => {
-                unreadable.insert(origin_prefix(&name), describe(&path, &reason));
+                unreadable.insert(origin_prefix(&name), describe(reason.to_string()));
                 previous_files.get(&name).into_iter().for_each(|entry| drop(files.insert(name.clone(), entry.clone())));
             }
         }
@@ -126,28 +162,50 @@ fn read_kubeconfigs(
     (files, unreadable)
 }
 
-fn read_file(path: &Path) -> Result<Kubeconfig, String> {
-    let size = std::fs::metadata(path).map_err(|error: io::Error| error.to_string())?.len();
-    if size > MAX_BYTES as u64 {
-        return Err(format!("size is {size} bytes, maximum {MAX_BYTES}"));
+fn contexts_in(files: &BTreeMap<String, Kubeconfig>) -> Contexts {
+    let mut contexts = Contexts::new();
+    for (file, kubeconfig) in files {
+        for name in kubeconfig.contexts.iter().map(|context| &context.name) {
+            let access = MemberAccess::from_context(kubeconfig, Some(name));
+            let access = access.map_err(|reason| format!("kubeconfig '{file}' cannot be used: {reason}"));
+            contexts.insert((file.clone(), name.clone()), access);
+        }
     }
-    Kubeconfig::read_from(path).map_err(|error| with_causes(&error))
+    contexts
 }
 
-/// Returns the credentials of the usable contexts in all files, and the entries of all contexts by origin. No I/O.
-fn members_from_files(files: &BTreeMap<String, Kubeconfig>) -> (DirMembers, BTreeMap<String, Entry>) {
+/// Returns the credentials of each member, or why it has none, and the entries of all contexts by origin. No I/O.
+fn name_contexts(
+    contexts: &Contexts,
+    unreadable: &UnreadableFiles,
+    holders: &BTreeMap<String, Holder>,
+) -> (DirMembers, BTreeMap<String, Entry>) {
+    let described = contexts.iter().map(|((file, name), access)| Context {
+        file,
+        name,
+        fingerprint: access.as_ref().ok().map(MemberAccess::fingerprint),
+    });
+    let described: Vec<_> = described.collect();
+    let names = assign_names(&described, holders);
     let (mut members, mut entries) = (DirMembers::new(), BTreeMap::new());
-    let all_contexts =
-        files.iter().flat_map(|(file, entry)| entry.contexts.iter().map(move |named| (file, entry, &named.name)));
-    for (file, kubeconfig, context) in all_contexts {
-        let origin = origin_prefix(file) + context;
-        let name = member_name(context).ok_or_else(|| "name cannot be converted to a valid member name".to_owned());
-        let cluster = name.and_then(|name| {
-            let access = MemberAccess::from_context(kubeconfig, context)?;
-            members.entry(name.clone()).or_default().insert(origin.clone(), access);
-            Ok(ListedCluster { name, labels: BTreeMap::new(), connection: ConnectionMethod::KubeconfigDir })
+    for (context, access) in described.iter().zip(contexts.values()) {
+        let (origin, name) = (context.origin(), names.get(&context.origin()));
+        if let Some(name) = name {
+            members.entry(name.clone()).or_default().insert(origin.clone(), access.clone());
+        }
+        let cluster = access.as_ref().map_err(Clone::clone).map(|access| ListedCluster {
+            name: name.cloned().unwrap_or_default(),
+            labels: [(FINGERPRINT_LABEL.to_owned(), access.fingerprint())].into(),
+            connection: ConnectionMethod::KubeconfigDir,
         });
         entries.insert(origin, Entry { source: None, created: None, cluster });
+    }
+    for (name, holder) in holders {
+        if let Holder::Context { origin, .. } = holder
+            && let Some((_, file)) = unreadable.iter().find(|(prefix, _)| origin.starts_with(*prefix))
+        {
+            members.entry(name.clone()).or_insert_with(|| [(origin.clone(), Err(file.message.clone()))].into());
+        }
     }
     (members, entries)
 }
@@ -163,19 +221,28 @@ mod tests {
         )
     }
 
+    fn members_from_files(files: &BTreeMap<String, Kubeconfig>) -> (DirMembers, BTreeMap<String, Entry>) {
+        name_contexts(&contexts_in(files), &UnreadableFiles::new(), &BTreeMap::new())
+    }
+
     #[test]
-    fn member_uses_only_the_context_that_owns_it() {
-        let file = |name: &str, context| (name.to_owned(), Kubeconfig::from_yaml(&config(context)).unwrap());
+    fn member_gets_only_the_context_that_owns_it_or_the_reason_why_not() {
+        let file = |name: &str, text: &str| (name.to_owned(), Kubeconfig::from_yaml(text).unwrap());
+        let files = [file("a", &config("prod")), file("b", "contexts: [{name: dev, context: {cluster: gone}}]")];
+        let unreadable = [(origin_prefix("c"), Unreadable { source: None, message: "permission denied".to_owned() })];
+        let holders = [("dev", "Context b/dev"), ("test", "Context c/test")];
+        let holders =
+            holders.map(|(name, origin)| (name.into(), Holder::Context { origin: origin.into(), fingerprint: None }));
         let dir = KubeconfigDir::new(KubeconfigDirSettings { path: PathBuf::new(), name: "dir".to_owned() });
-        *dir.members.lock() = members_from_files(&[file("a", "Prod"), file("b", "prod")].into()).0;
-        let context = |inventory: &str, origin: &str| {
-            let owner = Owner { inventory: inventory.to_owned(), origin: origin.to_owned() };
-            dir.access("prod", Some(&owner)).and_then(|access| access.kubeconfig().current_context.clone())
+        *dir.members.lock() = name_contexts(&contexts_in(&files.into()), &unreadable.into(), &holders.into()).0;
+        let access = |member, inventory: &str, origin: &str| {
+            dir.access(member, Some(&Owner { inventory: inventory.to_owned(), origin: origin.to_owned() }))
         };
-        assert_eq!(context("dir", "Context b/prod").as_deref(), Some("prod"));
-        assert_eq!(context("dir", "Context removed/prod"), None);
-        assert_eq!(context("other-dir", "Context b/prod"), None);
-        assert_eq!(dir.access("prod", None), None, "two contexts match a member without an owner");
+        assert!(access("prod", "dir", "Context a/prod").unwrap().is_ok());
+        assert_eq!(access("prod", "dir", "Context removed/prod"), None);
+        assert_eq!(access("prod", "other-dir", "Context a/prod"), None);
+        assert!(access("dev", "dir", "Context b/dev").unwrap().unwrap_err().contains("cluster 'gone'"));
+        assert_eq!(access("test", "dir", "Context c/test"), Some(Err("permission denied".to_owned())));
     }
 
     #[test]
@@ -190,7 +257,7 @@ mod tests {
         let (files, problems) = read_kubeconfigs(&dir, BTreeMap::new());
         assert_eq!(problems, UnreadableFiles::new());
         let (members, entries) = members_from_files(&files);
-        assert_eq!(members.keys().collect::<Vec<_>>(), ["prod-eu", "prod-us"]);
+        assert_eq!(members.keys().collect::<Vec<_>>(), ["b", "c", "prod-eu"]);
         assert_eq!(entries.keys().collect::<Vec<_>>(), ["Context a/Prod/EU", "Context b/prod-us", "Context c/prod_us"]);
         write("a", "[");
         let (reread, problems) = read_kubeconfigs(&dir, files.clone());

@@ -8,7 +8,7 @@ use crds::{Intent, Manifest, ObjectRef, short_sha256};
 use serde_json::Value;
 
 use super::errors::Rejection;
-use super::field_set::FieldSet;
+use super::field_set::{FieldSet, entry_string, managed_entries};
 use super::snapshot::{InventoryEntry, ManifestState, Snapshot, uid};
 use crate::apply::state_machine::NO_PREVIOUS_STATE;
 use crate::cluster::assignment::Assignment;
@@ -94,6 +94,18 @@ impl DesiredObject {
             || self.replicas.find(&FieldSet::applied_by(manager, live).unwrap_or_default().project(live)).is_some();
         let count = self.replicas.find(live).filter(|_| self.fields.is_none() && !is_in_manifest)?;
         (*count != 0 || !is_set_by_rollout()).then_some(count)
+    }
+
+    /// Removes the replica count from the manifest if an autoscaler has taken it over, so that scaling is not drift.
+    ///
+    /// Autoscalers write to the `scale` subresource. So does `kubectl scale`, which is a manual change like any other.
+    pub(crate) fn leave_replicas_to_autoscaler(&mut self, live: &Value) {
+        let is_autoscaler = |entry: &Value| {
+            entry_string(entry, "subresource") == "scale" && !entry_string(entry, "manager").starts_with("kubectl")
+        };
+        if managed_entries(live).any(is_autoscaler) {
+            self.replicas.remove(&mut self.manifest);
+        }
     }
 
     /// Returns true if the live object is in sync, judged by the last applied manifest and the values that the API
@@ -184,7 +196,7 @@ pub fn desired_state(
 fn is_unchanged_since(assignment: &Assignment, state: &ManifestState, snapshot_id: &str) -> bool {
     let is_applied = assignment.applied_hash().is_some_and(|applied| applied != snapshot_id);
     let has_reliable_status = assignment.status.as_ref().is_some_and(|status| !status.snapshot_lost);
-    has_reliable_status && !is_applied && !state.is_snapshot_lost()
+    has_reliable_status && !is_applied && !state.is_snapshot_lost() && assignment.spec.inherited.is_none()
 }
 
 fn build_desired_state(
@@ -196,7 +208,8 @@ fn build_desired_state(
     let is_undesired = |object: &&ObjectRef| !objects.iter().any(|target| target.object.is_same(object));
     // A rollback prunes only objects that the snapshot records as missing. The other objects may have existed before
     // the change.
-    let may_prune = |object: &&ObjectRef| !is_rollback || state.has_saved(object);
+    let is_listed = |object: &ObjectRef| !state.unlisted.iter().any(|other| other.is_same(object));
+    let may_prune = |object: &&ObjectRef| if is_rollback { state.has_saved(object) } else { is_listed(object) };
     let to_prune =
         state.inventory.iter().map(|entry| &entry.object).filter(is_undesired).filter(may_prune).cloned().collect();
     DesiredObjects { hash, objects, to_prune, is_rollback }

@@ -187,6 +187,14 @@ impl ManifestDiff<'_> {
         not_ready_objects.into_iter().map(|(_, text)| text).collect()
     }
 
+    /// Returns true if there are objects that serve requests, and all of them have zero replicas.
+    fn is_scaled_to_zero(&self) -> bool {
+        let mut serving = self.desired.objects.iter().filter(|target| target.object.serves_requests()).peekable();
+        let replicas =
+            |target: &DesiredObject| target.replicas.find(self.live_objects.value(&target.object)?)?.as_i64();
+        serving.peek().is_some() && serving.all(|target| replicas(target) == Some(0))
+    }
+
     fn health_message(&self, ready: usize, unchecked: usize) -> String {
         let (targets, not_ready_objects) = (&self.desired.objects, self.not_ready_messages());
         let omitted = not_ready_objects.len().saturating_sub(MAX_LISTED);
@@ -264,13 +272,15 @@ impl LiveState for ManifestDiff<'_> {
         let unchecked = live_objects().filter(|(_, live)| has_readiness(*live, &Readiness::Unchecked)).count();
         let to_i32 = |object_count: usize| i32::try_from(object_count).unwrap_or(i32::MAX);
         let observation = WorkloadObservation {
+            scaled_to_zero: self.is_scaled_to_zero(),
             desired: to_i32(targets.len()),
             updated: to_i32(targets.iter().filter(|target| self.is_object_in_sync(target)).count()),
             ready: to_i32(ready),
             available: to_i32(ready),
             healthy,
-            serving: live_objects()
-                .any(|(target, live)| target.object.serves_requests() && has_readiness(live, &Readiness::Ready)),
+            serving: healthy
+                && live_objects().any(|(_, live)| live.is_some())
+                && live_objects().all(|(target, live)| live.is_some() || target.object.group().is_empty()),
             partial: healthy && live_objects().any(|(_, live)| live.is_some_and(|live| live.is_partial)),
             unchecked: to_i32(unchecked),
             snapshot: is_observing.then(|| id(&self.capture_current())),

@@ -90,7 +90,7 @@ impl Applier {
         if target.is_field_patch && ctx.live_objects.get(object).is_none() {
             return Ok(DryRunResult::default());
         }
-        let Some(kind) = self.find_allowed_kind(object).await? else {
+        let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else {
             return Ok(unknown_kind_result(ctx, object));
         };
         if ctx.desired.is_rollback {
@@ -98,7 +98,9 @@ impl Applier {
             let predicted = self.dry_run_apply(ctx, (target, &kind), true).await.ok();
             return Ok(DryRunResult { predicted, ..DryRunResult::default() });
         }
-        if !self.permissions.may_create(&self.client, (object, &kind)).await? {
+        if !ctx.assignment.sets_only_cron_job_images(object)
+            && !self.permissions.may_create(&self.client, (object, &kind)).await?
+        {
             return Ok(DryRunResult {
                 rejected: Some(rejections::not_enabled_message(object)),
                 ..DryRunResult::default()

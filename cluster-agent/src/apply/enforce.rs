@@ -7,6 +7,7 @@ use super::desired::DesiredObject;
 use super::errors::Error;
 use super::policy::Policy;
 use super::{Applier, SyncContext};
+use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::objects;
 
@@ -20,6 +21,22 @@ impl Applier {
         let Some(kind) = self.kinds.find(&self.client, object).await? else { return Ok(None) };
         reject(kind.check_scope(object).or_else(|| self.policy.check_resource(object, &kind.resource.plural)))?;
         Ok(Some(kind))
+    }
+
+    /// Like [`Self::find_allowed_kind`], but also allows a `CronJob` of which the assignment only sets images. Use this
+    /// only to read an object or to write its desired state, never to delete or adopt it.
+    pub(super) async fn find_target_kind(
+        &self,
+        assignment: &Assignment,
+        object: &ObjectRef,
+    ) -> Result<Option<Kind>, Error> {
+        match self.find_allowed_kind(object).await {
+            Err(Error::NotAllowed(_)) if assignment.sets_only_cron_job_images(object) => {
+                reject(self.policy.check_images_of(object))?;
+                Ok(self.kinds.find(&self.client, object).await?)
+            }
+            result => result,
+        }
     }
 
     /// Checks an object's content before anything is applied, so that a rejected change is not applied in part.

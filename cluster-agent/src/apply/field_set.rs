@@ -389,6 +389,12 @@ pub fn owner_of<'a>(object: &'a Value, path: &FieldPath, own_manager: &str) -> O
     last.and_then(|entry| string_field(entry, "manager"))
 }
 
+/// Returns true if the field manager of any rollout, existing or deleted, owns a field.
+pub(super) fn is_owned_by_rollout(object: &Value, path: &FieldPath) -> bool {
+    let is_rollout = |entry: &&Value| entry_string(entry, "manager").starts_with(crds::WORKLOAD_MANAGER_PREFIX);
+    managed_entries(object).filter(is_rollout).any(|entry| entry_fields(entry).subset_at(path).is_some())
+}
+
 /// Returns the paths of all owned fields of an object.
 pub(super) fn managed_paths(object: &Value) -> Vec<FieldPath> {
     all_managed_fields(object).paths()

@@ -50,7 +50,13 @@ impl Applier {
             }
         }
         match (plan_image_step(assignment, live.as_ref()), live.as_ref()) {
-            (ImageStep::Report(assessment), live) => {
+            (ImageStep::Report(mut assessment), live) => {
+                if let Some((classifier, live)) = self.pod_classifier(assignment, &assessment).zip(live)
+                    && let Some(observation) = &mut assessment.workload
+                {
+                    observation.pod_state =
+                        Box::pin(classifier.classify_workload(&target.namespace, &target.name, live)).await;
+                }
                 let images = plan::desired_images(assignment);
                 Ok(Some(self.recover_stuck_pods(assignment, (target, live), images, *assessment).await?.into()))
             }

@@ -2,6 +2,7 @@
 //!
 //! This module does the I/O. The decisions are made by the state machine.
 
+mod inherit;
 mod read;
 mod unreadable;
 mod write;
@@ -36,6 +37,8 @@ impl Applier {
         assignment: &Assignment,
         rollout_objects: RolloutObjects,
     ) -> Result<SyncResult, Error> {
+        // An observation may still be overtaken by changes, so only a later assignment makes the inheritance final.
+        let must_save = rollout_objects.is_inherited && assignment.spec.intent != Intent::Observe;
         let mut ctx = match self.build_context(assignment, rollout_objects) {
             Ok(ctx) => ctx,
             Err(rejection) => return Ok(self.reject(assignment, None, &rejection)),
@@ -46,14 +49,17 @@ impl Applier {
         let result = match self.dry_run_all(&ctx).await {
             Ok(dry_runs) => {
                 ctx.dry_runs = dry_runs;
-                self.run_next_step(&mut ctx).await
+                self.run_next_step(&mut ctx, must_save).await
             }
             Err(error) => Err(error.into()),
         };
         // The snapshot ID is only valid if every object could be dry-run.
         let without_snapshot = || WorkloadObservation { snapshot: None, ..ctx.diff().health().observation };
         match result {
-            Ok((assessment, requeue_at)) => {
+            Ok((mut assessment, requeue_at)) => {
+                if let Some(observed) = &mut assessment.workload {
+                    ctx.describe_previous_state(observed);
+                }
                 // A field-patched object has no rollout label, so no watch event triggers a reconcile. Poll instead.
                 let is_watched = assessment.outcome != ReportOutcome::Progressing
                     || ctx.desired.objects.iter().all(|item| !item.is_field_patch);
@@ -93,14 +99,19 @@ impl Applier {
             unreadable_objects: unreadable,
             forbidden_objects: forbidden,
             finished_jobs: _,
+            is_inherited: _,
         } = rollout_objects;
         if let Some(rejection) = rejection {
             return Err(rejection);
         }
-        stored.state.reset_if_other_rollout(&assignment.spec.rollout, assignment.snapshot_id());
         let mut desired = desired_state(assignment, &stored.state, &self.state_store.location(rollout))?;
+        fields::resolve_images(assignment, &mut desired, &live_objects).map_err(Rejection::Invalid)?;
+        let is_applied = assignment.applied_hash() == Some(&desired.hash);
         for target in &mut desired.objects {
             target.replicas = self.kinds.replicas_path(&target.object);
+            if let Some(live) = live_objects.value(&target.object).filter(|_| is_applied) {
+                target.leave_replicas_to_autoscaler(live);
+            }
         }
         if let Some(message) = policy::validate_manifests(&desired, rollout) {
             return Err(Rejection::Invalid(message));
@@ -120,9 +131,19 @@ impl Applier {
         })
     }
 
-    /// Runs the next step. Returns the assessment to report and an optional early requeue time.
-    async fn run_next_step(&self, ctx: &mut SyncContext<'_>) -> Result<(Assessment, Option<Instant>), SyncError> {
+    /// Runs the next step. Returns the assessment to report and an optional early requeue time. With `must_save`, the
+    /// state is written even if no object changes.
+    async fn run_next_step(
+        &self,
+        ctx: &mut SyncContext<'_>,
+        must_save: bool,
+    ) -> Result<(Assessment, Option<Instant>), SyncError> {
         let assignment = ctx.assignment;
+        if must_save {
+            self.check_fence(assignment).await?;
+            self.check_lease()?;
+            self.save_state(ctx).await?;
+        }
         if let Some(message) = fields::find_missing_target(&ctx.desired.objects, &ctx.live_objects) {
             return Ok((
                 state_machine::build_assessment(assignment, None, ReportOutcome::WorkloadMissing, message),
@@ -144,6 +165,9 @@ impl Applier {
         // Health checks are the user's code, so they run only after the policy check and the dry run.
         ctx.apply_readiness_overrides().await;
         let mut next = state_machine::next_step(assignment, &ctx.diff());
+        if let NextStep::Report(assessment) = &mut next {
+            self.add_pod_state(ctx, assessment).await;
+        }
         if let NextStep::Apply { drifted } = next {
             if let Some(wait_reason) = self.sync_objects(ctx, drifted).await? {
                 let workload = Some(ctx.diff().health().observation);
@@ -162,6 +186,17 @@ impl Applier {
                 let object = ctx.diff().first_out_of_sync().unwrap_or_else(|| "an object".to_owned());
                 Err(SyncError::Failed(Error::ObjectChanged(object)))
             }
+        }
+    }
+
+    /// Adds the state of the pods to the assessment of a member that is no longer healthy (rule 28).
+    async fn add_pod_state(&self, ctx: &SyncContext<'_>, assessment: &mut Assessment) {
+        if let Some((classifier, observation)) =
+            self.pod_classifier(ctx.assignment, assessment).zip(assessment.workload.as_mut())
+        {
+            let objects = ctx.desired.objects.iter().filter_map(|target| ctx.live_objects.get(&target.object));
+            let unready = objects.filter(|live| !live.readiness.is_ready_or_unchecked()).collect();
+            observation.pod_state = Box::pin(classifier.classify_objects(unready)).await;
         }
     }
 

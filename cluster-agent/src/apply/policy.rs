@@ -62,7 +62,13 @@ impl Policy {
             namespace: namespace.clone(),
             name: name.clone(),
         };
-        if let Some(rejection) = validate_reference(&object).or_else(|| self.check_hub_namespace(&object, namespace)) {
+        self.check_images_of(&object)
+    }
+
+    /// Checks that rollouts may read this `apps/v1` workload or `CronJob` and change its images.
+    pub fn check_images_of(&self, object: &ObjectRef) -> Option<String> {
+        let namespace = &object.namespace;
+        if let Some(rejection) = validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace)) {
             return Some(rejection);
         }
         let is_protected = ["", SYSTEM_NAMESPACE, &self.agent_namespace].contains(&namespace.as_str());

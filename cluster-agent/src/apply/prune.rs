@@ -65,7 +65,7 @@ impl Applier {
         // Until a revision has succeeded, objects that did not exist before are pruned regardless of annotations.
         let was_missing = ctx.stored.state.was_missing(ctx.assignment.snapshot_id(), object);
         let is_prune_disabled = !ctx.desired.is_rollback && !was_missing && is_prune_disabled(live);
-        let must_keep = is_prune_disabled || self.cache.is_referenced_by_other_rollout(rollout, object);
+        let must_keep = is_prune_disabled || self.cache.is_referenced_except_by(&ctx.assignment.own_uids(), object);
         match prune_action(object, live, (ctx.stored.state.entry(object), must_keep), &ctx.manager) {
             PruneAction::Skip => {}
             PruneAction::Wait => return Ok(Some(deletion_message(object))),

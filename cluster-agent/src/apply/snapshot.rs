@@ -5,6 +5,7 @@
 //! point.
 
 pub mod config_map;
+mod inherit;
 
 use crds::{AssignedRollout, ObjectRef, short_sha256};
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,12 @@ use super::field_set::{FieldSet, entry_string, managed_entries};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestState {
+    /// The UID of the rollout that the state belongs to.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub rollout_uid: String,
+    /// Objects in an inherited snapshot that this rollout has never listed. Only a rollback may change them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlisted: Vec<ObjectRef>,
     /// The objects as they were before the rollout first changed them. `None` if unknown.
     #[serde(default)]
     pub snapshot: Option<Snapshot>,
@@ -185,14 +192,11 @@ impl ManifestState {
     }
 
     /// Discards state left by a deleted rollout with the same name, whose objects this rollout must not prune.
-    ///
-    /// The state is kept if `previous` is the ID of its snapshot, which means that this rollout continues the other
-    /// one.
-    pub fn reset_if_other_rollout(&mut self, rollout: &AssignedRollout, previous: Option<&str>) {
-        let is_other = self.applying.as_ref().is_some_and(|started| started.rollout.uid != rollout.uid);
-        if is_other && previous.is_none_or(|name| self.snapshot(name).is_none()) {
+    pub fn reset_if_other_rollout(&mut self, uid: &str) {
+        if !self.rollout_uid.is_empty() && self.rollout_uid != uid {
             *self = Self::default();
         }
+        uid.clone_into(&mut self.rollout_uid);
     }
 
     /// Clears the started change unless it has the hash of the live state. Returns true if one was cleared.
@@ -280,7 +284,10 @@ impl ManifestState {
             }
             // The snapshot is lost. The current state is not the previous state and must not be saved as such.
             None if has_applied && snapshot_id != current_id => {}
-            snapshot => *snapshot = Some(Snapshot { id: snapshot_id, objects: current.to_vec() }),
+            snapshot => {
+                *snapshot = Some(Snapshot { id: snapshot_id, objects: current.to_vec() });
+                self.forget_unlisted(|_| true);
+            }
         }
     }
 }

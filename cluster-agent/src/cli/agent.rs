@@ -51,10 +51,12 @@ pub async fn run(settings: AgentSettings, stop: CancellationToken) -> Result<(),
         &controller.hub,
         &controller.lease_watch,
     );
-    let certificate = tokio::spawn(certificate.run());
+    let certificates = Arc::new(certificate);
+    let certificate = tokio::spawn(Arc::clone(&certificates).run(Arc::clone(&controller.problems)));
     let mut running = std::pin::pin!(controller.run(writer, &identity, &stop));
     let result = tokio::select! {
         result = &mut running => result,
+        never = controller.report_problems(&identity, Some(certificates)) => never,
         result = servers.join_next() => {
             let stop_requested = stop.is_cancelled();
             stop.cancel();

@@ -7,7 +7,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use crds::{MAX_NAME_BYTES, is_dns_label};
+use prometheus_query::Address;
 use reqwest::Url;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use self::inventory::InventoryOptions;
 use self::remote::RemoteAgentOptions;
@@ -92,6 +94,9 @@ pub struct AgentOptions {
     /// on hold at their pauses.
     #[arg(long, value_name = "URL")]
     pub prometheus_url: Option<String>,
+    /// Header to send with each query, such as X-Scope-OrgID=shop for a Mimir tenant. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "prometheus_url")]
+    pub prometheus_header: Vec<String>,
     /// File that contains a bearer token for Prometheus. Reloaded when it changes.
     #[arg(long, value_name = "FILE", requires = "prometheus_url")]
     pub prometheus_token_file: Option<PathBuf>,
@@ -147,6 +152,7 @@ impl AgentOptions {
             kubeconfig,
             common,
             prometheus_url,
+            prometheus_header,
             prometheus_token_file: token_file,
             prometheus_ca_file: ca_file,
             log_format: _,
@@ -156,9 +162,8 @@ impl AgentOptions {
         problems.extend(check_dns_label("--member", &member));
         let common = common.validate(Chart::Member, &mut problems);
         let (hub, proxy) = (parse_hub_urls(&hub, &mut problems), parse_proxy(proxy, &mut problems));
-        let mut ok_or_record = |parsed: Result<Url, String>| parsed.map_err(|problem| problems.push(problem)).ok();
-        let prometheus = prometheus_url.as_deref().and_then(|text| ok_or_record(parse_prometheus_url(text)));
-        let prometheus = prometheus.map(|url| MemberPrometheus { url, token_file, ca_file });
+        let prometheus = prometheus_url.map(|url| parse_prometheus(&url, &prometheus_header, token_file, ca_file));
+        let prometheus = prometheus.and_then(|parsed| parsed.map_err(|problem| problems.push(problem)).ok());
         let listen = address("--listen", &listen, bind_ip, &mut problems);
         match (listen, address("--operations", &operations, bind_ip, &mut problems)) {
             (Some(listen), Some(operations)) if problems.is_empty() => Ok(AgentSettings {
@@ -278,19 +283,27 @@ fn parse_hub_url(text: &str) -> Result<Url, String> {
     if is_base_url && anonymous { Ok(url) } else { Err(invalid("must contain only a scheme, host and port")) }
 }
 
-/// Parses the base URL of Prometheus, which may have a path, for example behind a proxy. Credentials must be in a file
-/// so that they do not appear in process listings.
-fn parse_prometheus_url(text: &str) -> Result<Url, String> {
-    let invalid = |reason: &str| format!("--prometheus-url '{text}' {reason}");
-    let url: Url = text.parse().map_err(|error| invalid(&format!("is not a valid URL: {error}")))?;
-    if !matches!(url.scheme(), "http" | "https") {
-        return Err(invalid("must be an http or https URL"));
+/// Parses the Prometheus options. A problem never quotes a value, which may be secret.
+fn parse_prometheus(
+    url: &str,
+    headers: &[String],
+    token_file: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
+) -> Result<MemberPrometheus, String> {
+    let url = Address::parse(url, token_file.is_some() || ca_file.is_some());
+    let url = url.map_err(|error| format!("--prometheus-url {error}"))?;
+    if url.has_credentials() && token_file.is_some() {
+        return Err("--prometheus-url must not contain credentials if --prometheus-token-file is set".to_owned());
     }
-    if !url.username().is_empty() || url.password().is_some() {
-        return Err("--prometheus-url must not contain credentials; use --prometheus-token-file".to_owned());
-    }
-    let is_base_url = url.query().is_none() && url.fragment().is_none();
-    if is_base_url { Ok(url) } else { Err(invalid("must not contain a query or fragment")) }
+    let parse_header = |header: &String| {
+        let (name, value) = header.split_once('=')?;
+        let mut value = HeaderValue::try_from(value).ok()?;
+        value.set_sensitive(true);
+        Some((HeaderName::try_from(name).ok().filter(|name| name != AUTHORIZATION)?, value))
+    };
+    let headers: Option<HeaderMap> = headers.iter().map(parse_header).collect();
+    let headers = headers.ok_or("--prometheus-header must be NAME=VALUE, and must not be Authorization")?;
+    Ok(MemberPrometheus { url, headers, token_file, ca_file })
 }
 
 #[cfg(test)]
@@ -328,13 +341,13 @@ mod tests {
     }
 
     #[test]
-    fn prometheus_url_allows_path_but_not_credentials() {
+    fn prometheus_url_allows_path_but_not_two_credentials() {
         let with = |url: &str| {
             let rest = ["--member", "east", "--namespace", "n", "--listen", "0.0.0.0:9443", "--hub", "https://hub"];
             parse(&[&rest[..], &["--prometheus-url", url, "--prometheus-token-file", "/token"]].concat())
         };
-        let prometheus = with("https://prometheus.monitoring:9090/base").unwrap().prometheus.unwrap();
-        assert_eq!((prometheus.url.path(), prometheus.token_file), ("/base", Some("/token".into())));
+        let prometheus = with("prometheus:9090/base/api/v1/query").unwrap().prometheus.unwrap();
+        assert_eq!(prometheus.url.to_string(), "https://prometheus:9090/base", "a token implies https");
         let error = with("http://me:secret@prometheus").unwrap_err().to_string();
         assert!(error.contains("must not contain credentials") && !error.contains("secret"), "{error}");
     }
@@ -359,7 +372,7 @@ mod tests {
         --namespace '-' must be a DNS label of at most 63 characters
         --hub 'http://hub' must be an https URL
         --hub 'https://hub/path' must contain only a scheme, host and port
-        --prometheus-url 'ftp://prometheus' must be an http or https URL
+        --prometheus-url must be an http or https URL, such as https://prometheus.example.com:9090
         --listen '9443' must be an address such as 0.0.0.0:9443
         ");
     }

@@ -12,6 +12,7 @@ use crds::{
     AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, ObjectRef, OnDeadline, PreviousState,
     ReportOutcome, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, VERSION, WorkloadKind,
 };
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 /// The annotation with the hash of the spec as sent by the hub. A mismatch means that the API server pruned a field
@@ -130,6 +131,25 @@ impl Assignment {
         status.applied_hash.as_deref()
     }
 
+    /// Returns the field patch, if the assignment is one.
+    pub fn fields(&self) -> Option<&crds::AssignedFields> {
+        self.spec.manifests.as_ref()?.fields.as_ref()
+    }
+
+    /// Returns true if `object` is a `CronJob` of which the assignment changes nothing but images. The policy treats
+    /// that like the images of an `apps/v1` workload.
+    pub fn sets_only_cron_job_images(&self, object: &ObjectRef) -> bool {
+        let has_manifests = self.spec.manifests.as_ref().is_some_and(|manifests| !manifests.objects.is_empty());
+        let fields = self.fields().filter(|fields| fields.object == *object && object.is_cron_job() && !has_manifests);
+        fields.is_some_and(|fields| fields.set.iter().all(|field| field.container(object).is_some()))
+    }
+
+    /// Returns the time at which the member last became healthy at the current rollout UID and revision, if ever.
+    pub fn healthy_at(&self) -> Option<Timestamp> {
+        let status = self.status.as_ref().filter(|status| status.fence >= self.revision_since)?;
+        status.healthy_at.as_ref().map(|time| time.0)
+    }
+
     /// Returns the reason that the applied change cannot be rolled back, if any. Returns `None` once a rollback has
     /// started.
     pub fn rollback_rejection(&self) -> Option<&str> {
@@ -146,6 +166,13 @@ impl Assignment {
     /// Returns the outcome that was reported for the current fence, if any.
     pub fn reported_outcome(&self) -> Option<ReportOutcome> {
         self.status.as_ref().filter(|status| status.fence == self.spec.fence).map(|status| status.outcome)
+    }
+
+    /// Returns the UIDs of the rollout and of the deleted rollouts that it inherits from, whose withdrawals may arrive
+    /// after this assignment.
+    pub fn own_uids(&self) -> Vec<&String> {
+        let deleted = self.spec.inherited.iter().flat_map(|inherited| &inherited.rollouts);
+        deleted.map(|deleted| &deleted.uid).chain([&self.spec.rollout.uid]).collect()
     }
 
     /// Returns the ID of the snapshot of the objects' previous state.

@@ -89,10 +89,10 @@ impl AssignmentCache {
         assignments.iter().map(|assignment| assignment.name_any()).collect()
     }
 
-    /// Returns true if the assignment of another rollout includes the object.
-    pub fn is_referenced_by_other_rollout(&self, rollout: &str, object: &crds::ObjectRef) -> bool {
+    /// Returns true if the assignment of a rollout that has none of these UIDs includes the object.
+    pub fn is_referenced_except_by(&self, uids: &[&String], object: &crds::ObjectRef) -> bool {
         let others = self.store.state_filter(|assignment| {
-            assignment.spec.rollout.name != rollout && references_object(&assignment.spec, object)
+            !uids.contains(&&assignment.spec.rollout.uid) && references_object(&assignment.spec, object)
         });
         !others.is_empty()
     }

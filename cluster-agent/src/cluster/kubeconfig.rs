@@ -1,15 +1,11 @@
 //! The credentials for a member, as a self-contained kubeconfig with a single context. No I/O.
 
 use kube::config::{AuthInfo, Cluster, Kubeconfig, NamedExtension};
-use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-/// The maximum size of a kubeconfig.
-pub const MAX_BYTES: usize = 256 * 1024;
-/// The maximum number of YAML nodes in a kubeconfig, with aliases expanded. A context with its cluster and user has
-/// about 30, and a parsed node needs less than 1 KiB.
-const MAX_NODES: usize = 10_000;
+/// The maximum size of a kubeconfig in a Secret.
+const MAX_BYTES: usize = 256 * 1024;
 
 /// A kubeconfig with a single context. Two values are equal if their entire content is equal.
 #[derive(Clone)]
@@ -37,17 +33,10 @@ impl MemberAccess {
     /// The author of the Secret must not be able to make this process run commands, read files or connect through a
     /// proxy.
     pub fn from_secret(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.len() > MAX_BYTES {
-            return Err(format!("size is {} bytes, maximum {MAX_BYTES}", bytes.len()));
-        }
-        let text = std::str::from_utf8(bytes).map_err(|_| "not valid UTF-8".to_owned())?;
-        let mut kubeconfig = parse(text)?;
+        let mut kubeconfig = kubeconfig::parse(bytes, MAX_BYTES).map_err(|error| error.to_string())?;
         drop_unused_fields(&mut kubeconfig);
-        let context = match &kubeconfig.current_context {
-            Some(name) if !name.is_empty() => name.clone(),
-            _ => kubeconfig.contexts.first().map(|first| first.name.clone()).ok_or("no context defined")?,
-        };
-        let access = Self::from_context(&kubeconfig, &context)?;
+        let only = kubeconfig.contexts.first().filter(|_| kubeconfig.contexts.len() == 1).map(|only| &only.name);
+        let access = Self::from_context(&kubeconfig, kubeconfig.current_context.as_ref().or(only).map(String::as_str))?;
         let (cluster, user) = access.cluster_and_user();
         match find_forbidden_field(cluster, user) {
             Some(reason) => Err(reason),
@@ -55,25 +44,11 @@ impl MemberAccess {
         }
     }
 
-    /// Extracts one context from a kubeconfig, with only its cluster and user.
-    pub fn from_context(kubeconfig: &Kubeconfig, context: &str) -> Result<Self, String> {
-        let entry = kubeconfig.contexts.iter().find(|entry| entry.name == context);
-        let selected = entry.and_then(|entry| entry.context.as_ref());
-        let selected = selected.ok_or_else(|| format!("context '{context}' not found"))?;
-        let cluster = kubeconfig.clusters.iter().find(|entry| entry.name == selected.cluster);
-        let user = kubeconfig.auth_infos.iter().find(|entry| Some(&entry.name) == selected.user.as_ref());
-        let reduced = Kubeconfig {
-            current_context: Some(context.to_owned()),
-            contexts: entry.into_iter().cloned().collect(),
-            clusters: cluster.into_iter().cloned().collect(),
-            auth_infos: user.into_iter().cloned().collect(),
-            ..Kubeconfig::default()
-        };
-        if reduced.clusters.first().and_then(|entry| entry.cluster.as_ref()).is_none() {
-            return Err(format!("cluster '{}' of context '{context}' not found", selected.cluster));
-        }
-        // The kubeconfig was parsed from text, so serialization cannot fail.
-        let hash = Sha256::digest(serde_json::to_vec(&reduced).unwrap_or_default()).into();
+    /// Extracts one context from a kubeconfig, by default the current one, with only its cluster and user.
+    pub fn from_context(kubeconfig: &Kubeconfig, context: Option<&str>) -> Result<Self, String> {
+        let reduced = kubeconfig::select_context(kubeconfig, context).map_err(|error| error.to_string())?;
+        // The kubeconfig was parsed from text, so serialization cannot fail. A `Value` sorts the keys of its hash maps.
+        let hash = Sha256::digest(serde_json::to_value(&reduced).unwrap_or_default().to_string()).into();
         Ok(Self { kubeconfig: reduced, hash })
     }
 
@@ -87,6 +62,16 @@ impl MemberAccess {
         find_agent_namespace(self.kubeconfig.contexts.first()?.context.as_ref()?.extensions.as_ref()?)
     }
 
+    /// Returns a hash of the context's name and of where it leads. Credentials and file names do not affect it.
+    pub fn fingerprint(&self) -> String {
+        let (Cluster { server, certificate_authority_data, tls_server_name, proxy_url, .. }, _) =
+            self.cluster_and_user();
+        let proxy = proxy_url.as_deref().and_then(|url| url.rsplit('@').next());
+        let parts =
+            json!([self.kubeconfig.current_context, server, certificate_authority_data, tls_server_name, proxy]);
+        crds::short_sha256(&parts.to_string())
+    }
+
     fn cluster_and_user(&self) -> (Cluster, AuthInfo) {
         let cluster = self.kubeconfig.clusters.first().and_then(|entry| entry.cluster.clone());
         let user = self.kubeconfig.auth_infos.first().and_then(|entry| entry.auth_info.clone());
@@ -97,87 +82,6 @@ impl MemberAccess {
 fn find_agent_namespace(extensions: &[NamedExtension]) -> Option<&str> {
     let entry = extensions.iter().find(|entry| entry.name == crds::AGENT_EXTENSION)?;
     entry.extension.get("namespace")?.as_str().filter(|namespace| crds::is_dns_label(namespace))
-}
-
-/// Parses like [`Kubeconfig::from_yaml`], whose own limits let aliases expand a small file to hundreds of MiB.
-fn parse(text: &str) -> Result<Kubeconfig, String> {
-    let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! {
-            max_nodes: MAX_NODES,
-            max_total_scalar_bytes: MAX_BYTES,
-            max_recorded_anchor_events: MAX_NODES,
-            max_recorded_anchor_bytes: MAX_BYTES,
-        },
-    };
-    // The parser's own messages quote the text, which contains credentials.
-    let describe = |error: serde_saphyr::Error| {
-        let position = error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
-        format!(
-            "invalid kubeconfig{}: it is malformed, or exceeds {MAX_NODES} YAML nodes or {MAX_BYTES} bytes with its aliases expanded",
-            position.unwrap_or_default()
-        )
-    };
-    serde_saphyr::from_multiple_with_options::<PlainNode>(text, options.clone()).map_err(describe)?;
-    let documents: Vec<Kubeconfig> = serde_saphyr::from_multiple_with_options(text, options).map_err(describe)?;
-    let merged = documents.into_iter().try_fold(Kubeconfig::default(), Kubeconfig::merge);
-    merged.map_err(|_| "invalid kubeconfig: its documents differ in kind or apiVersion".to_owned())
-}
-
-/// A YAML node without a private key of `serde_json`. The free-form fields of a kubeconfig are JSON values, which parse
-/// the string under such a key as JSON, outside all limits. YAML escapes can hide the key from a text search.
-struct PlainNode;
-
-impl<'de> Deserialize<'de> for PlainNode {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Self)
-    }
-}
-
-impl<'de> Visitor<'de> for PlainNode {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a YAML node")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(key) = map.next_key::<String>()? {
-            if key.starts_with("$serde_json::") {
-                return Err(A::Error::custom("reserved key"));
-            }
-            map.next_value::<Self>()?;
-        }
-        Ok(self)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
-        while items.next_element::<Self>()?.is_some() {}
-        Ok(self)
-    }
-
-    fn visit_unit<E>(self) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_f64<E>(self, _: f64) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
-        Ok(self)
-    }
 }
 
 /// Drops the free-form fields of all entries except for the agent's namespace, because a remote agent keeps the
@@ -211,25 +115,28 @@ fn drop_unused_fields(kubeconfig: &mut Kubeconfig) {
 
 /// Returns an error message for the first field that is not allowed in a kubeconfig from a Secret.
 fn find_forbidden_field(cluster: Cluster, user: AuthInfo) -> Option<String> {
-    let plugins = [("user.exec", user.exec.is_some()), ("user.auth-provider", user.auth_provider.is_some())];
-    if let Some((field, _)) = plugins.iter().find(|(_, is_set)| *is_set) {
-        return Some(format!("{field} is not allowed because it runs a command; use a token or a client certificate"));
+    let plugins = [
+        ("user.exec is not allowed because it runs a command", user.exec.is_some()),
+        ("user.auth-provider is not allowed because its token cannot be refreshed", user.auth_provider.is_some()),
+    ];
+    if let Some((problem, _)) = plugins.iter().find(|(_, is_set)| *is_set) {
+        return Some(format!("{problem}; use a token or a client certificate"));
+    }
+    if user.token_file.is_some() {
+        return Some("user.tokenFile is not allowed because it references a file; use user.token".to_owned());
     }
     let files = [
         ("cluster.certificate-authority", cluster.certificate_authority),
-        ("user.tokenFile", user.token_file),
         ("user.client-certificate", user.client_certificate),
         ("user.client-key", user.client_key),
     ];
-    if let Some((field, _)) = files.iter().find(|(_, path)| path.as_ref().is_some_and(|path| !path.is_empty())) {
+    if let Some((field, _)) = files.iter().find(|(_, path)| path.is_some()) {
         return Some(format!(
             "{field} is not allowed because it references a file; embed it with kubectl config view --flatten"
         ));
     }
-    if cluster.proxy_url.is_some_and(|url| !url.is_empty()) {
-        return Some(
-            "cluster.proxy-url is not allowed; the remote agent must reach the API server directly".to_owned(),
-        );
+    if cluster.proxy_url.is_some() {
+        return Some("cluster.proxy-url is not allowed; set HTTPS_PROXY on the remote agents instead".to_owned());
     }
     let server = cluster.server.unwrap_or_default();
     (!server.starts_with("https://")).then(|| format!("cluster.server '{server}' is not an https URL"))
@@ -304,7 +211,7 @@ users:
         let text = format!(
             "{{{unused}, preferences: {{{unused}}},
             contexts: [{{name: x, x: unused, context: {{cluster: c, user: u, x: unused, extensions: [{agent}]}}}}],
-            clusters: [{{name: c, x: unused, cluster: {{server: 'https://c', {unused}}}}}, {{name: c, cluster: {{server: unused}}}}],
+            clusters: [{{name: c, x: unused, cluster: {{server: 'https://c', {unused}}}}}, {{name: d, cluster: {{server: unused}}}}],
             users: [{{name: u, x: unused, user: {{{unused}}}}}]}}"
         );
         let access = MemberAccess::from_secret(text.as_bytes()).unwrap();
@@ -333,9 +240,12 @@ users:
 
     #[test]
     fn invalid_kubeconfig_returns_descriptive_error() {
-        for (text, expected) in
-            [("{}", "no context defined"), ("[", "invalid kubeconfig"), ("current-context: a", "context 'a' not found")]
-        {
+        for (text, expected) in [
+            ("{}", "no context defined"),
+            ("[", "invalid kubeconfig"),
+            ("current-context: a", "context 'a' not found"),
+            ("contexts: [{name: a}, {name: b}]", "current-context is not set"),
+        ] {
             let reason = MemberAccess::from_secret(text.as_bytes()).unwrap_err();
             assert!(reason.contains(expected), "{text}: {reason}");
         }

@@ -6,6 +6,7 @@ pub mod decision;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crds::ProblemReason;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
@@ -17,6 +18,7 @@ use self::decision::{LEASE_DURATION, LeaseDecision, LeaseObserver, LeaseRecord, 
 use crate::cluster::{Error, call};
 use crate::common::logging::with_causes;
 use crate::common::probes::HealthTracker;
+use crate::common::problems::Problems;
 
 /// The name of the Lease.
 const LEASE_NAME: &str = "cluster-agent";
@@ -77,14 +79,26 @@ pub struct LeaderElector {
     process_name: String,
     held_until: watch::Sender<Option<Instant>>,
     health: Arc<HealthTracker>,
+    problems: Arc<Problems>,
 }
 
 impl LeaderElector {
     /// Creates an elector for the Lease in `namespace`, and a watch on its state.
-    pub fn new(client: Client, namespace: &str, process_name: &str, health: Arc<HealthTracker>) -> (Self, LeaseWatch) {
+    pub fn new(
+        client: Client,
+        namespace: &str,
+        process_name: &str,
+        health: Arc<HealthTracker>,
+        problems: Arc<Problems>,
+    ) -> (Self, LeaseWatch) {
         let (held_until, receiver) = watch::channel(None);
-        let elector =
-            Self { api: Api::namespaced(client, namespace), process_name: process_name.to_owned(), held_until, health };
+        let elector = Self {
+            api: Api::namespaced(client, namespace),
+            process_name: process_name.to_owned(),
+            held_until,
+            health,
+            problems,
+        };
         (elector, LeaseWatch(receiver))
     }
 
@@ -95,8 +109,11 @@ impl LeaderElector {
             self.health.record_tick();
             // Count from before the request, because other pods observe the renewal only after this instant.
             let requested_at = Instant::now();
-            let delay = match self.try_acquire_or_renew(&mut observer).await {
+            let result = self.try_acquire_or_renew(&mut observer).await;
+            self.problems.record(ProblemReason::LeaseFailed, &result);
+            let delay = match result {
                 Ok(LeaseDecision::Acquire) => {
+                    self.problems.clear(ProblemReason::LeaseHeld);
                     self.health.record_response();
                     if self.held_until.send_replace(Some(requested_at + RENEW_DEADLINE)).is_none() {
                         tracing::info!(identity = self.process_name, "acquired the Lease");
@@ -152,6 +169,13 @@ impl LeaderElector {
         let spec = lease.spec.get_or_insert_default();
         let decision = observer.decide(&to_lease_record(spec), &self.process_name, Instant::now());
         if decision == LeaseDecision::Wait {
+            let (holder, namespace) = (spec.holder_identity.clone(), self.api.namespace());
+            let message = format!(
+                "'{}' holds Lease {}/{LEASE_NAME} in the cluster. If it is the agent of an earlier installation, uninstall it",
+                holder.unwrap_or_default(),
+                namespace.unwrap_or_default()
+            );
+            self.problems.fail(ProblemReason::LeaseHeld, message);
             return Ok(LeaseDecision::Wait);
         }
         self.set_holder(spec);

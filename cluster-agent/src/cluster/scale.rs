@@ -42,6 +42,14 @@ impl ReplicasPath {
         self.0.iter().try_fold(object, |value, name| value.get(name))
     }
 
+    /// Removes an object's replica count.
+    pub(crate) fn remove(&self, object: &mut Value) {
+        let Some((last, parents)) = self.0.split_last() else { return };
+        if let Some(Value::Object(fields)) = parents.iter().try_fold(object, |value, name| value.get_mut(name)) {
+            fields.remove(last);
+        }
+    }
+
     /// Sets an object's replica count. Does nothing if a parent field is not a map.
     pub(crate) fn set(&self, object: &mut Value, replicas: &Value) {
         let Some((last, parents)) = self.0.split_last() else { return };

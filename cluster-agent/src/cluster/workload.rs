@@ -140,6 +140,18 @@ impl Workload {
         self.managed_fields.iter().filter(applied).flat_map(containers_with_owned_image).collect()
     }
 
+    /// Returns true if a rollout set the container's image and no one has changed it since.
+    pub fn is_image_set_by_rollout(&self, container: &str) -> bool {
+        let is_rollout = |entry: &&ManagedFieldsEntry| {
+            entry.manager.as_deref().is_some_and(|manager| manager.starts_with(crds::WORKLOAD_MANAGER_PREFIX))
+        };
+        self.managed_fields
+            .iter()
+            .filter(is_rollout)
+            .flat_map(containers_with_owned_image)
+            .any(|name| name == container)
+    }
+
     /// Returns the field manager other than `own_manager` that last set a container's image, if any.
     pub fn last_image_manager(&self, container: &str, own_manager: &str) -> Option<&str> {
         let others = self.managed_fields.iter().filter(|entry| entry.manager.as_deref() != Some(own_manager));

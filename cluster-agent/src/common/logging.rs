@@ -7,5 +7,12 @@ const MAX_ERROR_CHARS: usize = 4_096;
 
 /// Formats an error and its causes on one line of bounded length.
 pub fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    crds::truncate_middle(&prometheus_query::with_causes(error), MAX_ERROR_CHARS)
+    let mut text = String::new();
+    for cause in std::iter::successors(Some(error), |cause| cause.source()).map(ToString::to_string) {
+        // The errors of `kube` already end with their cause.
+        if !text.ends_with(&cause) {
+            text = if text.is_empty() { cause } else { format!("{text}: {cause}") };
+        }
+    }
+    crds::truncate_middle(&text, MAX_ERROR_CHARS)
 }

@@ -9,7 +9,7 @@ pub mod status;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crds::{AGENT_MANAGER, Intent, Report, ReportOutcome, RolloutAssignment};
+use crds::{AGENT_MANAGER, Intent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use tracing::Instrument as _;
@@ -29,6 +29,7 @@ use crate::cluster::{self, call, limits};
 use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
+use crate::common::problems::Problems;
 use crate::controller::queue::Requeue;
 use crate::hub::outbox::Outbox;
 use crate::hub::resync::Resync;
@@ -72,6 +73,8 @@ pub struct Reconciler {
     pub deadlines: Deadlines,
     /// The scopes that contain the objects of each rollout.
     pub watch_registry: Arc<WatchRegistry>,
+    /// The errors that keep the hub from getting any report.
+    pub problems: Arc<Problems>,
     /// The agent's metrics.
     pub metrics: Arc<Metrics>,
 }
@@ -145,6 +148,14 @@ impl Reconciler {
         }
     }
 
+    /// Records the result of a write to an assignment, unless it only lost a race.
+    fn record_update<T>(&self, result: Result<T, cluster::Error>) -> Result<T, cluster::Error> {
+        if !result.as_ref().is_err_and(|error| error.is_conflict() || error.is_not_found()) {
+            self.problems.record(ProblemReason::AssignmentUpdateFailed, &result);
+        }
+        result
+    }
+
     /// Drops the in-memory state of a rollout whose assignment no longer exists.
     pub fn forget_rollout(&self, rollout: &str) {
         self.reported_rollouts.remove(rollout);
@@ -181,11 +192,12 @@ impl Reconciler {
                     Box::pin(self.applier.read_objects(&Assignment::from_object(cached), &self.watch_registry)).await?;
             }
         }
-        let found = call("read the assignment", self.assignments.get_opt(rollout)).await?;
-        let Some(current) = found else {
+        let found = call("read the assignment", self.assignments.get_opt(rollout)).await;
+        self.problems.record(ProblemReason::AssignmentReadFailed, &found);
+        let Some(current) = found? else {
             // An earlier reconcile may have deleted the assignment without receiving the response.
             if cached.spec.intent == Intent::Withdraw && self.lease_watch.is_held() {
-                self.applier.delete_stored_state(&cached.spec.rollout.name, &live.objects).await;
+                self.applier.delete_stored_state(&cached.spec, &live.objects).await;
             }
             return Ok(PassResult::Done(Requeue::Forget));
         };
@@ -208,15 +220,16 @@ impl Reconciler {
         &self,
         assignment: &Assignment,
         current: RolloutAssignment,
-        live: LiveTarget,
+        mut live: LiveTarget,
     ) -> Result<Requeue, Error> {
         // Boxed to keep this future small: both syncs contain many API calls.
         let result = match (&assignment.spec.workload, assignment.spec.intent) {
             (Some(_), Intent::Withdraw) => return self.withdraw(assignment, current).await,
             (None, Intent::Withdraw) => {
                 self.applier.check_fence(assignment).await?;
+                self.applier.retain_stored_state(&assignment.spec, &mut live.objects).await?;
                 let requeue = self.withdraw(assignment, current).await?;
-                self.applier.delete_stored_state(&assignment.spec.rollout.name, &live.objects).await;
+                self.applier.delete_stored_state(&assignment.spec, &live.objects).await;
                 return Ok(requeue);
             }
             (Some(target), _) => Box::pin(self.applier.sync_images(assignment, target, live.workload)).await?,
@@ -238,7 +251,7 @@ impl Reconciler {
             uid: current.metadata.uid,
             resource_version: current.metadata.resource_version,
         });
-        match call("delete the assignment", self.assignments.delete(name, &parameters)).await {
+        match self.record_update(call("delete the assignment", self.assignments.delete(name, &parameters)).await) {
             Ok(_) => {}
             Err(error) if error.is_not_found() => {}
             Err(error) if error.is_conflict() => return Err(error.into()),
@@ -279,7 +292,9 @@ impl Reconciler {
         current.status = Some(status.clone());
         let parameters = PostParams { field_manager: Some(AGENT_MANAGER.to_owned()), ..PostParams::default() };
         // The `resourceVersion` precondition ensures that a sequence number is never reused.
-        call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await?;
+        self.record_update(
+            call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await,
+        )?;
         if assignment.reported_outcome() != Some(status.outcome) {
             let (outcome, status_message) = (status.outcome.as_str(), &status.message);
             tracing::info!(rollout = name, fence = %assignment.spec.fence, outcome, status_message, "reported new outcome");

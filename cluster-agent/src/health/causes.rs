@@ -108,12 +108,10 @@ struct PodSummary {
 impl PodSummary {
     fn from_pod(pod: &Pod) -> Self {
         let template = TEMPLATE_LABELS.iter().find_map(|label| pod.labels().get(*label));
-        let restarts_always =
-            pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).is_none_or(|policy| policy == "Always");
         Self {
             created: pod.creation_timestamp().map(|time| time.0),
             template: template.cloned().unwrap_or_default(),
-            is_replaced: restarts_always && phase(pod) == "Failed",
+            is_replaced: restarts_always(pod) && phase(pod) == "Failed",
             problem: pod_problem(pod),
         }
     }
@@ -291,13 +289,26 @@ fn primary_problem(pods: Vec<PodSummary>) -> Option<PodProblem> {
     problems.min().map(|(_, problem)| problem)
 }
 
-fn event_time(event: &Event) -> Option<Timestamp> {
+pub(super) fn event_time(event: &Event) -> Option<Timestamp> {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref().map(|time| time.0));
     let last = event.last_timestamp.as_ref().map(|time| time.0);
     series.or(last).or(event.event_time.as_ref().map(|time| time.0)).or(event.creation_timestamp().map(|time| time.0))
 }
 
-fn phase(pod: &Pod) -> &str {
+/// Returns true if the pod is meant to keep running, unlike the pod of a Job.
+pub(super) fn restarts_always(pod: &Pod) -> bool {
+    pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).is_none_or(|policy| policy == "Always")
+}
+
+/// Returns true if the pod is not ready because a container cannot start or keeps terminating.
+pub(super) fn has_container_fault(pod: &Pod) -> bool {
+    // A container that fails its liveness probe can exit with code 0.
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    containers.any(|container| !container.ready && container.restart_count > 0)
+        || pod_fault(pod).is_some_and(|fault| fault.certainty == Certainty::Container)
+}
+
+pub(super) fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 

@@ -118,7 +118,7 @@ impl Inspector {
 
 /// Returns an object's pod selector, if any. A Service's selector has a different form and selects pods that it does
 /// not own.
-fn pod_selector(object: &Value) -> Option<LabelSelector> {
+pub(super) fn pod_selector(object: &Value) -> Option<LabelSelector> {
     let selector = LabelSelector::deserialize(object.pointer("/spec/selector")?).ok()?;
     (selector.match_labels.is_some() || selector.match_expressions.is_some()).then_some(selector)
 }

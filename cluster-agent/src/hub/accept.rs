@@ -25,6 +25,7 @@ use self::fences::{FenceStore, StoredMarks};
 use self::high_water_marks::{FenceCheck, HighWaterMarks};
 use crate::cluster::assignment::{Assignment, apply_body, merge_stored_objects, truncate_message};
 use crate::cluster::assignment_cache::AssignmentCache;
+use crate::cluster::id::ClusterId;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{self, call, limits};
 use crate::common::backoff;
@@ -111,6 +112,7 @@ pub enum Error {
 pub struct Acceptor {
     member: String,
     api: Api<RolloutAssignment>,
+    cluster_id: Arc<ClusterId>,
     fences: FenceStore,
     cache: Arc<AssignmentCache>,
     metrics: Arc<Metrics>,
@@ -122,12 +124,21 @@ impl Acceptor {
     /// Creates an acceptor for the member.
     pub fn new(
         member: &str,
+        cluster_id: Arc<ClusterId>,
         client: Client,
         fences: FenceStore,
         cache: Arc<AssignmentCache>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self { member: member.to_owned(), api: Api::all(client), fences, cache, metrics, write_lock: Mutex::new(()) }
+        Self {
+            member: member.to_owned(),
+            cluster_id,
+            api: Api::all(client),
+            fences,
+            cache,
+            metrics,
+            write_lock: Mutex::new(()),
+        }
     }
 
     /// Accepts one assignment. When this returns `Ok`, the assignment is durable.
@@ -142,6 +153,10 @@ impl Acceptor {
         let spec = &assignment.spec;
         if spec.member != self.member {
             return Err(Error::WrongMember { target: spec.member.clone(), local: self.member.clone() });
+        }
+        // The webhook of every pod accepts assignments, whether or not the hub has admitted this cluster.
+        if !spec.binding.cluster_id.is_empty() && !spec.binding.allows(&self.cluster_id.read().await?) {
+            return Err(cluster::Error::WrongCluster { expected: spec.binding.cluster_id.clone() }.into());
         }
         let _guard = self.write_lock.lock().await;
         for attempt in 0..MAX_ATTEMPTS {
@@ -208,6 +223,7 @@ impl Acceptor {
                 Some(assignment)
             });
         let mut assignments = limits::hold_responses(list).await?;
+        self.cluster_id.verify().await?;
         assignments.retain(|assignment| {
             let intact = Assignment::from_object(assignment).is_intact;
             if !intact {
@@ -236,6 +252,10 @@ impl Acceptor {
             None if source == Source::List => HighWaterMarks::default(),
             _ => return Err(Error::Unsynced),
         };
+        // The Lease holder has yet to remove what an earlier binding left behind.
+        if source == Source::Webhook && marks.owner.as_ref().is_some_and(|owner| owner.serial != spec.binding.serial) {
+            return Err(Error::Unsynced);
+        }
         let current = call("read the assignment", self.api.get_opt(&spec.rollout.name)).await;
         let current = current.map_err(reject_if_oversized)?;
         match marks.check_fence(spec, current.as_ref().map(|current| current.spec.fence)) {

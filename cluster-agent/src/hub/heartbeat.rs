@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crds::{AgentInfo, Heartbeat, Heartbeats, RegisterRequest};
+use crds::{AgentInfo, Heartbeat, Heartbeats, ProblemReason, RegisterRequest};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use kube::{Api, Client};
@@ -15,6 +15,7 @@ use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, call, limits};
 use crate::common::backoff::{Backoff, jitter};
 use crate::common::logging::with_causes;
+use crate::common::problems::Problems;
 
 /// The interval between heartbeats. The hub marks a member unreachable after 15s without one, so two may be lost.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -46,12 +47,17 @@ pub async fn register(
     hub: Arc<HubClient>,
     has_prometheus: bool,
     connected: Arc<Notify>,
+    problems: Arc<Problems>,
 ) {
     let mut backoff = Backoff::hub();
     let (mut registered_info, mut latest_info, mut next_refresh) = (None, None, Instant::now());
     loop {
         if Instant::now() >= next_refresh {
-            match limits::hold_responses(collect_agent_info(&kube_client)).await {
+            let collected = limits::hold_responses(collect_agent_info(&kube_client)).await;
+            if latest_info.is_none() {
+                problems.record(ProblemReason::RegistrationFailed, &collected);
+            }
+            match collected {
                 Ok(info) => {
                     let has_prometheus = Some(has_prometheus);
                     (latest_info, next_refresh) =

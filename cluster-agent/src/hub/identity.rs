@@ -11,7 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crds::{CA_BUNDLE_KEY, ENROLLMENT_SECRET, EnrollRequest, IssuedCertificate, RenewRequest, TOKEN_KEY, short_sha256};
+use crds::{
+    AgentProblem, CA_BUNDLE_KEY, ENROLLMENT_SECRET, EnrollRequest, IssuedCertificate, ProblemReason, ProblemReport,
+    RenewRequest, TOKEN_KEY, short_sha256,
+};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use mtls::{CaError, Credentials, Identity, Role};
@@ -20,6 +23,7 @@ use self::secret::{CertificateAction, CertificateSecret, EnrollmentToken};
 use crate::cluster::lease::LeaseWatch;
 use crate::cluster::{self, call};
 use crate::common::logging::with_causes;
+use crate::common::problems::Problems;
 use crate::hub::{self, HubClient};
 
 /// The interval between checks of the files or Secrets in the steady state.
@@ -127,11 +131,13 @@ impl CertificateManager {
     }
 
     /// Keeps the certificate up to date. Never returns. Repeated errors are logged once.
-    pub async fn run(self) {
+    pub async fn run(self: Arc<Self>, problems: Arc<Problems>) {
         let mut last_error = None;
         loop {
             let lease = self.lease_acquired();
-            match self.reconcile().await {
+            let result = self.reconcile().await;
+            problems.record(ProblemReason::EnrollmentFailed, &result);
+            match result {
                 Ok(()) => last_error = None,
                 Err(error) => {
                     let text = with_causes(&error);
@@ -146,6 +152,21 @@ impl CertificateManager {
                 () = lease => {}
             }
         }
+    }
+
+    /// Reports a problem without a certificate. Does nothing if there is no enrollment token.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the enrollment Secret cannot be read, or the hub does not accept the report.
+    pub async fn report_with_token(&self, problem: AgentProblem) -> Result<(), Error> {
+        let Source::Hub(issuer) = &self.source else { return Ok(()) };
+        let enrollment = call("read the enrollment Secret", issuer.secrets.get_opt(ENROLLMENT_SECRET)).await?;
+        let Some(token) = enrollment.as_ref().and_then(EnrollmentToken::from_secret) else { return Ok(()) };
+        let client = mtls::anonymous_client(&token.ca_bundle, self.proxy.as_deref())?;
+        let (member, problem, token) = (self.member.clone(), Some(problem), Some(token.text));
+        let report = ProblemReport { member, problem, standby: true, token };
+        Ok(HubClient::new(client, issuer.hub.urls().to_vec()).post("/v1/enroll-problem", &report).await?)
     }
 
     /// Waits until this pod acquires the Lease, because a new token may be waiting. Never completes if the Lease is
@@ -178,14 +199,16 @@ impl CertificateManager {
             Source::Hub(issuer) => issuer.as_ref(),
         };
         let secret = CertificateSecret::read(secrets).await?;
-        self.install(&secret)?;
+        // The Secret may be that of an earlier name, which a new token replaces.
+        let installed = self.install(&secret);
         if !lease_watch.is_held() {
-            return Ok(());
+            return installed;
         }
         let enrollment = call("read the enrollment Secret", secrets.get_opt(ENROLLMENT_SECRET)).await?;
         let token = enrollment.as_ref().and_then(EnrollmentToken::from_secret);
         match secret.next_action(token.as_ref(), SystemTime::now()) {
-            CertificateAction::Keep => Ok(()),
+            CertificateAction::Keep => installed,
+            CertificateAction::Renew if installed.is_err() => installed,
             CertificateAction::Expired if token.is_none() => Err(self.not_enrolled("cluster is not enrolled")),
             CertificateAction::Expired => Err(self.not_enrolled("certificate has expired")),
             CertificateAction::Renew => self.renew(issuer, secret).await,
@@ -197,6 +220,7 @@ impl CertificateManager {
                 // would consume.
                 let may_be_enrolled = matches!(&enroll_error, Error::Hub(error) if error.may_have_taken_effect());
                 if !may_be_enrolled
+                    && installed.is_ok()
                     && secret.next_action(None, SystemTime::now()) == CertificateAction::Renew
                     && let Err(error) = self.renew(issuer, secret).await
                 {

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use crds::{MemberQuery, MemberQueryResponse, QueryResult};
 use futures::{StreamExt as _, stream};
-use prometheus_query::{EvalTimes, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query, with_causes};
-use reqwest::header::HeaderValue;
+use prometheus_query::{
+    Address, EvalTimes, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query, with_causes,
+};
+use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Url};
+use reqwest::{Certificate, Client};
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::common::metrics::Metrics;
@@ -38,8 +40,10 @@ const MAX_MESSAGE_CHARS: usize = 256;
 /// The URL of Prometheus and the credential files for querying it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberPrometheus {
-    /// The base URL, http or https.
-    pub url: Url,
+    /// The base URL of the query API.
+    pub url: Address,
+    /// The headers sent with each query, such as a tenant ID.
+    pub headers: HeaderMap,
     /// The file that holds a bearer token. It is reread for each batch.
     pub token_file: Option<PathBuf>,
     /// The file that holds the CA certificates for verifying Prometheus. It is reread for each batch.
@@ -132,7 +136,7 @@ impl QueryRunner {
             async move {
                 let at = EvalTimes::At(at_millis);
                 let request = QueryRequest { query, times: at };
-                let (reply, health) = send_query(client, prometheus.url.as_str(), token, request, limit).await;
+                let (reply, health) = send_query(client, &prometheus.url, token, request, limit).await;
                 // An instant query has exactly one result.
                 let response = reply.split_by_time(at).pop().unwrap_or(QueryOutput::Failed(QueryFailure::Timeout));
                 if health != ServerHealth::Healthy {
@@ -157,20 +161,20 @@ impl QueryRunner {
         if let Some((_, client)) = cached_client.as_ref().filter(|(cached, _)| *cached == ca_bundle) {
             return Ok((client.clone(), token));
         }
-        let client = build_client(&prometheus.url, ca_bundle.as_deref())?;
+        let client = build_client(prometheus, ca_bundle.as_deref())?;
         Ok((cached_client.insert((ca_bundle, client)).1.clone(), token))
     }
 }
 
-fn build_client(url: &Url, ca_bundle: Option<&[u8]>) -> Result<Client, Error> {
+fn build_client(prometheus: &MemberPrometheus, ca_bundle: Option<&[u8]>) -> Result<Client, Error> {
     // Do not follow redirects, which could leak the token.
     let mut builder = Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIMEOUT);
     // Plain HTTP must work without a system trust store.
-    let ca_bundle = ca_bundle.or((url.scheme() == "http").then_some(&[]));
+    let ca_bundle = ca_bundle.or((!prometheus.url.is_https()).then_some(&[]));
     if let Some(pem) = ca_bundle {
         builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem)?);
     }
-    Ok(builder.build()?)
+    Ok(builder.default_headers(prometheus.headers.clone()).build()?)
 }
 
 async fn read_bearer_token(path: &PathBuf) -> Result<HeaderValue, Error> {
@@ -199,7 +203,8 @@ fn to_query_result(response: QueryOutput) -> QueryResult {
         QueryOutput::Vector(series) => QueryResult::from_values(series.into_iter().map(|(_, value)| value)),
         QueryOutput::Scalar(value) => QueryResult::from_values([value]),
         QueryOutput::Failed(failure) => {
-            QueryResult::Failed(crds::shorten_message(&failure.to_string(), MAX_MESSAGE_CHARS))
+            let reason = crds::shorten_message(&failure.to_string(), MAX_MESSAGE_CHARS);
+            if failure.is_outage() { QueryResult::Unavailable(reason) } else { QueryResult::Failed(reason) }
         }
     }
 }
@@ -207,7 +212,7 @@ fn to_query_result(response: QueryOutput) -> QueryResult {
 #[cfg(test)]
 mod tests {
     use axum::Router;
-    use axum::http::{HeaderMap, StatusCode};
+    use axum::http::StatusCode;
     use axum::routing::post;
     use prometheus_query::{Labels, QueryFailure};
 
@@ -222,9 +227,10 @@ mod tests {
     }
 
     /// Starts a fake Prometheus that succeeds only for the expected token and evaluation time.
-    async fn prometheus() -> Url {
+    async fn prometheus() -> Address {
         async fn query(headers: HeaderMap, form: String) -> (StatusCode, String) {
-            let is_authorized = headers.get("authorization").is_some_and(|value| value == "Bearer secret");
+            let is_authorized = headers.get("authorization").is_some_and(|value| value == "Bearer secret")
+                && headers.contains_key("x-scope-orgid");
             match (is_authorized, form.contains("time=1700000000.250")) {
                 (false, _) => (StatusCode::UNAUTHORIZED, "no".to_owned()),
                 (true, true) => (StatusCode::OK, VECTOR.to_owned()),
@@ -235,7 +241,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let router = Router::new().route("/base/api/v1/query", post(query));
         tokio::spawn(async move { axum::serve(listener, router).await });
-        format!("http://{address}/base").parse().unwrap()
+        Address::parse(&format!("{address}/base/"), false).unwrap()
     }
 
     #[tokio::test]
@@ -244,7 +250,9 @@ mod tests {
         std::fs::create_dir_all(&dir).unwrap();
         let token_file = dir.join("token");
         std::fs::write(&token_file, "wrong\n").unwrap();
-        let config = MemberPrometheus { url: prometheus().await, token_file: Some(token_file.clone()), ca_file: None };
+        let headers = HeaderMap::from_iter([("x-scope-orgid".parse().unwrap(), HeaderValue::from_static("shop"))]);
+        let config =
+            MemberPrometheus { url: prometheus().await, headers, token_file: Some(token_file.clone()), ca_file: None };
         let runner = runner(Some(config));
         let queries = ["up".to_owned()];
         let run = || runner.run_queries(&queries, 1_700_000_000_250, Duration::from_secs(5));
@@ -273,7 +281,7 @@ mod tests {
         );
         assert_eq!(
             to_query_result(QueryOutput::Failed(QueryFailure::Timeout)),
-            QueryResult::Failed("query timed out".to_owned())
+            QueryResult::Unavailable("query timed out".to_owned())
         );
     }
 }

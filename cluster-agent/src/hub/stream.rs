@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crds::{AssignmentEvent, Report, ReportOutcome, RolloutAssignment};
+use crds::{AssignmentEvent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
 use k8s_openapi::jiff::Timestamp;
 use reqwest::{Response, StatusCode};
 use tokio::sync::Notify;
@@ -12,11 +12,12 @@ use super::lines::{LineSplitter, LineTooLong};
 use super::outbox::Outbox;
 use super::progress::{IntakeResult, StreamProgress};
 use super::resync::Resync;
-use super::{HubClient, REQUEST_TIMEOUT, status_error, upload};
+use super::{HubClient, REQUEST_TIMEOUT, upload};
 use crate::cluster::assignment_cache::AssignmentCache;
 use crate::common::backoff::{self, Backoff, jitter};
 use crate::common::logging::with_causes;
 use crate::common::metrics::{GaugeGuard, Metrics};
+use crate::common::problems::Problems;
 use crate::hub::accept::{self, Acceptance, Acceptor, Source, unstored_report};
 use crate::hub::prometheus_query::QueryRunner;
 
@@ -70,6 +71,8 @@ pub struct AssignmentStream {
     pub query_runner: Arc<QueryRunner>,
     /// Notified on each new connection, so that the agent registers again.
     pub connected: Arc<Notify>,
+    /// The errors that block the member.
+    pub problems: Arc<Problems>,
     /// The metrics of this process.
     pub metrics: Arc<Metrics>,
 }
@@ -82,6 +85,9 @@ impl AssignmentStream {
         loop {
             let Err(error) = self.consume(index, &mut backoff).await;
             tracing::warn!(error = with_causes(&error), "assignment stream ended; reconnecting");
+            if matches!(error, Error::Accept(_) | Error::Malformed(_) | Error::TooLong(_)) {
+                self.problems.fail(ProblemReason::AssignmentNotStored, with_causes(&error));
+            }
             index = index.wrapping_add(1);
             tokio::time::sleep(backoff.next(jitter())).await;
         }
@@ -107,6 +113,9 @@ impl AssignmentStream {
                         self.acceptor.mark_synced(progress.highest_fence()).await?;
                         progress.mark_synced(Instant::now());
                         backoff.reset();
+                        if progress.relist_at().is_none() {
+                            self.problems.clear(ProblemReason::AssignmentNotStored);
+                        }
                         self.resend_state().await;
                     }
                     // The `ConfigMap` with the stored fences was deleted, and the webhooks of all pods reject
@@ -115,7 +124,7 @@ impl AssignmentStream {
                     AssignmentEvent::Synced => {}
                     AssignmentEvent::Query(query) => self.query_runner.spawn_batch(query),
                     AssignmentEvent::Upload => {
-                        upload::upload_assignments(&self.member, &self.hub, &self.acceptor).await;
+                        upload::upload_assignments(&self.member, &self.hub, &self.acceptor, &self.problems).await;
                     }
                 }
             }
@@ -125,10 +134,16 @@ impl AssignmentStream {
     async fn open(&self, index: usize) -> Result<Response, Error> {
         let mut url = self.hub.url(index, "/v1/assignments").ok_or(super::Error::NoUrls)?;
         url.query_pairs_mut().append_pair("member", &self.member);
-        let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.hub.http_client.get(url.clone()).send()).await;
+        let sent =
+            tokio::time::timeout(REQUEST_TIMEOUT, self.hub.with_binding(self.hub.http_client.get(url.clone())).send())
+                .await;
         let response = sent.map_err(|_| Error::Timeout)?;
         let response = response.map_err(|source| super::Error::Unreachable { url: url.clone(), source })?;
-        if response.status() == StatusCode::OK { Ok(response) } else { Err(status_error(url, response).await.into()) }
+        if response.status() == StatusCode::OK {
+            Ok(response)
+        } else {
+            Err(self.hub.rejection(url, response).await.into())
+        }
     }
 
     async fn next_chunk(&self, response: &mut Response, progress: &StreamProgress) -> Result<Vec<u8>, Error> {
@@ -153,7 +168,10 @@ impl AssignmentStream {
             Err(error @ (accept::Error::WrongMember { .. } | accept::Error::Stale { .. })) => {
                 (error, IntakeResult::Done)
             }
-            Err(error @ accept::Error::Full(_)) => (error, IntakeResult::MarksFull),
+            Err(error @ accept::Error::Full(_)) => {
+                self.problems.fail(ProblemReason::AssignmentNotStored, error.to_string());
+                (error, IntakeResult::MarksFull)
+            }
             Err(accept::Error::Rejected { message }) => {
                 self.outbox.put(unstored_report(assignment, ReportOutcome::Rejected, &message, Timestamp::now()));
                 (accept::Error::Rejected { message }, IntakeResult::Rejected)

@@ -1,10 +1,11 @@
 //! Uploads the member's existing assignments to a hub whose store was lost or rewound (rule 42).
 
-use crds::{Fence, RolloutAssignment, Upload};
+use crds::{Fence, ProblemReason, RolloutAssignment, Upload};
 use kube::api::ObjectMeta;
 
 use super::HubClient;
 use crate::common::logging::with_causes;
+use crate::common::problems::Problems;
 use crate::hub::accept::Acceptor;
 
 /// The maximum number of assignments per request, which matches the hub's limit. The largest is about 150 KiB with its
@@ -12,17 +13,21 @@ use crate::hub::accept::Acceptor;
 const MAX_ASSIGNMENTS: usize = 8;
 
 /// Uploads all assignments. If this fails, the hub repeats its request within 10s.
-pub(super) async fn upload_assignments(member: &str, hub: &HubClient, acceptor: &Acceptor) {
-    let (highest_fence, assignments) = match acceptor.list_for_upload().await {
+pub(super) async fn upload_assignments(member: &str, hub: &HubClient, acceptor: &Acceptor, problems: &Problems) {
+    let stored = acceptor.list_for_upload().await;
+    let stored = stored.inspect_err(|error| problems.fail(ProblemReason::UploadFailed, with_causes(error)));
+    let (highest_fence, assignments) = match stored {
         Ok(stored) => stored,
         Err(error) => return tracing::warn!(error = with_causes(&error), "failed to read assignments for upload"),
     };
     let count = assignments.len();
     for part in split_into_parts(member, highest_fence, assignments) {
         if let Err(error) = hub.post("/v1/uploads", &part).await {
+            problems.fail(ProblemReason::UploadFailed, with_causes(&error));
             return tracing::warn!(error = with_causes(&error), "failed to upload assignments to the hub");
         }
     }
+    problems.clear(ProblemReason::UploadFailed);
     tracing::info!(count, "uploaded assignments to the hub after a store loss or rewind");
 }
 

@@ -21,12 +21,12 @@ pub(super) const CONFLICT_CONDITION: &str = "NameConflict";
 
 /// A member as it exists on the hub.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ExistingMember {
-    pub(super) name: String,
+pub(crate) struct ExistingMember {
+    pub(crate) name: String,
     pub(super) uid: String,
-    pub(super) owner: Option<Owner>,
-    pub(super) labels: BTreeMap<String, String>,
-    pub(super) connection: Connection,
+    pub(crate) owner: Option<Owner>,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) connection: Connection,
     /// The conditions by type, each with whether it is true and its message.
     pub(super) conditions: BTreeMap<String, (bool, String)>,
     /// The field managers that own at least one field.

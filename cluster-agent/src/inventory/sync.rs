@@ -76,8 +76,8 @@ impl InventorySyncer {
     /// Syncs the listing to the hub and reports all problems. A failure for one member does not block the others.
     /// Returns false if a request failed, in which case the caller should sync again soon.
     pub async fn sync(&mut self, listing: &Listing) -> bool {
-        let members: Vec<_> = match call("list MemberClusters", self.members.list(&ListParams::default())).await {
-            Ok(list) => list.items.iter().map(ExistingMember::from_object).collect(),
+        let members = match self.list_members().await {
+            Ok(members) => members,
             Err(error) => {
                 tracing::warn!(inventory = self.inventory, error = with_causes(&error), "failed to sync inventory");
                 return false;
@@ -91,6 +91,19 @@ impl InventorySyncer {
         let warnings: Vec<_> = outcomes.into_iter().flat_map(|outcome| outcome.warnings).chain(plan.warnings).collect();
         self.reporter.report(&warnings).await;
         is_complete
+    }
+
+    /// Returns all members on the hub.
+    pub(crate) async fn list_members(&self) -> Result<Vec<ExistingMember>, Error> {
+        let list = call("list MemberClusters", self.members.list(&ListParams::default())).await?;
+        Ok(list.items.iter().map(ExistingMember::from_object).collect())
+    }
+
+    /// Records that the object of one of this inventory's members has moved.
+    pub(crate) async fn change_origin(&self, member: &ExistingMember, origin: &str) -> Result<(), Error> {
+        let patch = Patch::Merge(json!({"metadata": {"uid": member.uid, "annotations": {ORIGIN_ANNOTATION: origin}}}));
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        call("update a member's origin", self.members.patch(&member.name, &parameters, &patch)).await.map(drop)
     }
 
     async fn sync_member(&self, name: &str, plan: &MemberPlan<'_>) -> MemberSyncOutcome {

@@ -94,6 +94,7 @@ pub(crate) fn manifest_assignment(objects: &[Value]) -> RolloutAssignment {
         images: std::collections::BTreeMap::new(),
         healthy: true,
         snapshot: Some("before".to_owned()),
+        matched_revision: None,
     });
     assignment
 }

@@ -1095,6 +1095,8 @@ spec:
               reason: FieldValueInvalid
               rule: '!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))'
           status:
+            default:
+              observedGeneration: -1
             description: |-
               The most recently observed state of the rollout. Its size is bounded; the controller serves the state of every
               cluster over HTTP.

@@ -65,6 +65,8 @@ pub enum RunOutcome {
     Failed,
     /// A new payload replaced the run before it ended.
     Superseded,
+    /// The spec was set back to the accepted revision before the run ended.
+    Reverted,
     /// A user aborted the run.
     Aborted,
     /// The rollout was deleted before the run ended.
@@ -79,6 +81,7 @@ impl RunOutcome {
             Self::RolledBack => "RolledBack",
             Self::Failed => "Failed",
             Self::Superseded => "Superseded",
+            Self::Reverted => "Reverted",
             Self::Aborted => "Aborted",
             Self::Abandoned => "Abandoned",
         }

@@ -49,6 +49,12 @@ pub struct PlanResponse {
     pub min_duration_seconds: i64,
     /// Human-readable notes about behavior that may be unexpected.
     pub notes: Vec<String>,
+    /// Human-readable findings of the preflight, other than `waiting_on`: later holds, and queries without results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The replica to ask for a complete plan. Set if the preflight needs the agents, which only the leader can query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
     /// The back-test results of the rollout's gates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_test: Option<BackTest>,

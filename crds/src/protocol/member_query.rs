@@ -37,6 +37,8 @@ pub enum QueryResult {
     Values(Vec<String>),
     /// A human-readable reason why the query produced no usable result. At most 256 bytes.
     Failed(String),
+    /// Like `Failed`, but the cause is an outage of Prometheus, not the query or the configuration.
+    Unavailable(String),
 }
 
 impl QueryResult {
@@ -48,7 +50,7 @@ impl QueryResult {
     /// Parses the values, or returns the reason why the query failed.
     pub fn parse_values(&self) -> Result<Vec<f64>, String> {
         match self {
-            Self::Failed(reason) => Err(reason.clone()),
+            Self::Failed(reason) | Self::Unavailable(reason) => Err(reason.clone()),
             Self::Values(values) => values
                 .iter()
                 .map(|value| value.parse().map_err(|_| format!("the agent sent a non-numeric value: {value:.32}")))

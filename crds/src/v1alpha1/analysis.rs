@@ -27,6 +27,12 @@ pub struct Analysis {
     /// local Prometheus does not have. Defaults to Hub.
     #[serde(default)]
     pub from: MeasuredFrom,
+    /// The language of the queries: PromQL, MetricsQL (VictoriaMetrics), or Other for any other dialect, including
+    /// PromQL syntax that is newer than the controller. Only PromQL is checked for syntax errors and batched across
+    /// clusters; other queries are sent as written. Defaults to the queryLanguage of the source, and to PromQL with
+    /// prometheus.address or from: Member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query_language: Option<QueryLanguage>,
     /// The required request success rate. If neither successRate nor metrics is set, the controller's default gate
     /// applies (gates.successRate, at least 99.5% unless configured otherwise).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,6 +101,20 @@ impl MeasuredFrom {
     }
 }
 
+/// The language of a gate's queries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum QueryLanguage {
+    /// PromQL, as far as the controller's parser knows it.
+    #[default]
+    #[serde(rename = "PromQL")]
+    PromQl,
+    /// The dialect of VictoriaMetrics.
+    #[serde(rename = "MetricsQL")]
+    MetricsQl,
+    /// Any other dialect, or newer PromQL syntax.
+    Other,
+}
+
 /// Selects the alerts that fail the gate. The controller receives alerts through an Alertmanager webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
@@ -142,14 +162,17 @@ pub struct PrometheusRef {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub source: Option<String>,
-    /// The base URL of a Prometheus, for example "https://prometheus.example.com:9090". It consists of http or https, a
-    /// lowercase host name or IPv4 address, and an optional port and path. Its origin (scheme, host and port) must be
+    /// The base URL of a Prometheus, for example "https://prometheus.example.com:9090". It consists of an optional scheme
+    /// (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
+    /// parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
     /// listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
     /// the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 512),
-        regex(pattern = "^https?://[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?(/[A-Za-z0-9._~/-]*)?$")
+        regex(
+            pattern = "^(https?://)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?(/[A-Za-z0-9._~:/-]*)?([?][!-\"$-?A-~]*)?$"
+        )
     )]
     pub address: Option<String>,
 }
@@ -244,14 +267,15 @@ pub struct Metric {
     #[x_kube(validation = Rule::new("!(self in ['success-rate', 'success-rate-drop'])").message("the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid))]
     pub name: String,
     /// A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
-    /// `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. 1 to
-    /// 2048 characters.
+    /// `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. A
+    /// cluster without a value for the label holds the run before it is updated. A selector with an offset, such as
+    /// `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
     #[schemars(length(min = 1, max = 2048))]
     pub query: String,
     /// The condition that the query result must meet, for example "value < 0.25" or "max <= 3 && count >= 2". `value`
     /// is the value of the only series; if there are several series, the measurement is inconclusive. `min`, `max`,
     /// `sum`, `avg` and `count` aggregate over all series. Compare them with a number using <, <=, >, >=, == or !=, and
-    /// combine comparisons with &&. 1 to 256 characters.
+    /// combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
     #[schemars(length(min = 1, max = 256))]
     pub condition: String,
 }

@@ -5,7 +5,9 @@
 
 pub(crate) mod deadline;
 pub(crate) mod drift;
+pub(crate) mod inherited;
 pub(crate) mod on_behalf_of;
+pub(crate) mod pod_state;
 
 use std::collections::BTreeMap;
 
@@ -15,8 +17,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedManifests, CLUSTER_PLACEHOLDER, Deadline, OnBehalfOf, OnDeadline, OnDrift, Revision, WorkloadKind,
-    images_hash,
+    AssignedManifests, CLUSTER_PLACEHOLDER, Deadline, Inherited, OnBehalfOf, OnDeadline, OnDrift, PodState, Revision,
+    WorkloadKind, images_hash,
 };
 
 /// The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
@@ -44,6 +46,10 @@ pub struct RolloutAssignmentSpec {
     /// The name of this cluster's MemberCluster on the hub. An agent rejects assignments for other clusters.
     #[schemars(length(min = 1, max = 63))]
     pub member: String,
+    /// The cluster that the MemberCluster was bound to when the assignment was made. An agent rejects the assignment on
+    /// any other cluster, and deletes it once the MemberCluster has a new binding.
+    #[serde(default, skip_serializing_if = "crate::Binding::is_unset")]
+    pub binding: crate::Binding,
     /// The rollout on the hub that the assignment belongs to.
     pub rollout: AssignedRollout,
     /// The hash of the payload.
@@ -71,6 +77,14 @@ pub struct RolloutAssignmentSpec {
     /// The images or objects that the cluster had before this rollout first updated it. Rollback restores them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<PreviousState>,
+    /// Set if previous was recorded by a deleted rollout. It is then valid only while the cluster still runs what that
+    /// rollout applied. Otherwise the agent restores nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<Inherited>,
+    /// Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
+    /// Withdraw. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retain_snapshot: bool,
     /// The time that the workload has to become healthy, in seconds from when the agent accepts the assignment. 1 to
     /// 86400.
     #[schemars(range(min = 1, max = 86_400))]
@@ -179,13 +193,16 @@ pub struct PreviousState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub snapshot: Option<String>,
+    /// The revision that the objects already matched when they were observed, if any. Set only for manifests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matched_revision: Option<Revision>,
 }
 
 impl PreviousState {
-    /// Creates the previous state from an observation.
-    pub fn from_observation(observed: &WorkloadObservation) -> Self {
+    /// Creates the previous state from an observation for an assignment of `revision`.
+    pub fn from_observation(observed: &WorkloadObservation, revision: &Revision) -> Self {
         let WorkloadObservation { uid, images, healthy, snapshot, .. } = observed.clone();
-        Self { uid, images, healthy, snapshot }
+        Self { uid, images, healthy, snapshot, matched_revision: observed.matches_payload.then(|| revision.clone()) }
     }
 }
 
@@ -251,6 +268,9 @@ pub struct RolloutAssignmentStatus {
     /// The time at which the outcome last changed, according to the member cluster's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Time>,
+    /// The time at which the cluster last became healthy at this revision, according to the member cluster's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub healthy_at: Option<Time>,
     /// The state of the deadline. Unset if the agent takes no action of its own when the deadline expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Deadline>,
@@ -364,6 +384,9 @@ impl ReportOutcome {
 }
 
 /// The state of a workload as observed by the agent.
+// The flags are independent observations.
+#[allow(clippy::struct_excessive_bools)]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkloadObservation {
@@ -392,9 +415,17 @@ pub struct WorkloadObservation {
     pub available: i32,
     /// Whether the workload is healthy according to its own status.
     pub healthy: bool,
-    /// Whether at least one object that serves requests exists and is ready. Set only for manifests.
+    /// The state of the pods, if the workload was healthy at this revision and no longer is: Disrupted, Evicted, Unready
+    /// or Crashing. Unset if the pods cannot be found or do not explain the workload's status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_state: Option<PodState>,
+    /// Whether the objects are installed and healthy, apart from new objects of the core API group, such as ConfigMaps.
+    /// Set only for manifests and fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub serving: bool,
+    /// Whether all objects that serve requests are scaled to zero. Set only for manifests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scaled_to_zero: bool,
     /// Whether the workload is healthy although the pods below the StatefulSet's partition still use an older template.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
@@ -409,12 +440,23 @@ pub struct WorkloadObservation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub snapshot: Option<String>,
+    /// Whether applying the assigned objects would change no value. Set only for manifests with Observe.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub matches_payload: bool,
+    /// Whether the inherited previous state is valid, because the cluster still runs what the deleted rollout applied.
+    /// Set only with Observe.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inherits_previous: bool,
 }
 
 impl WorkloadObservation {
     /// Returns true if the target of the payload can currently serve requests, that is, it is healthy and has pods.
     pub fn is_serving(&self, payload: &crate::Payload) -> bool {
-        if payload.workload().is_some() { self.healthy && self.desired > 0 } else { self.serving }
+        if payload.workload().is_some() {
+            self.healthy && self.desired > 0
+        } else {
+            self.serving && !self.scaled_to_zero
+        }
     }
 }
 

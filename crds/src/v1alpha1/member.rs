@@ -36,10 +36,13 @@ pub const CONNECTED_CONDITION: &str = "Connected";
     doc = "A MemberCluster registers a cluster in the fleet. The cluster is managed by an agent that runs in it, or by a remote agent on the hub.",
     validation = Rule::new("self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63").message("metadata.name must be a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid),
     printcolumn(name = "Reachable", type_ = "string", json_path = ".status.conditions[?(@.type==\"Reachable\")].status", description = "Whether the agent has sent a heartbeat recently"),
+    printcolumn(name = "Bound", type_ = "string", json_path = ".status.conditions[?(@.type==\"Bound\")].status", description = "Whether the agent reaches the cluster that the name is bound to"),
+    printcolumn(name = "Blocked", type_ = "string", json_path = ".status.conditions[?(@.type==\"Blocked\")].reason", description = "The kind of error that keeps the cluster from taking part in rollouts, if any"),
     printcolumn(name = "Cordoned", type_ = "boolean", json_path = ".spec.cordoned", description = "Whether the cluster is excluded from new waves"),
     printcolumn(name = "Agent", type_ = "string", json_path = ".status.agentVersion", description = "Version of the agent"),
     printcolumn(name = "Kubernetes", type_ = "string", json_path = ".status.kubernetesVersion", description = "Version of the cluster's API server"),
     printcolumn(name = "Nodes", type_ = "integer", json_path = ".status.nodes", description = "Number of nodes in the cluster", priority = 1),
+    printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterID", description = "UID of the kube-system namespace of the bound cluster", priority = 1),
     printcolumn(name = "Endpoint", type_ = "string", json_path = ".spec.connection.endpoint", description = "URL of the agent's webhook, if any", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
@@ -126,10 +129,20 @@ impl KubeconfigSecret {
 #[serde(rename_all = "camelCase")]
 pub struct MemberClusterStatus {
     /// The conditions of the cluster. Registered: an agent has registered with the hub. Reachable: the agent has sent a
-    /// heartbeat recently.
+    /// heartbeat recently. Blocked: present while an error keeps the cluster from taking part in rollouts.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+    /// The ID of the cluster that this name is bound to: the UID of its kube-system namespace. Unset until an agent has
+    /// read it. The Bound condition reports whether the agent still reaches that cluster.
+    #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub cluster_id: Option<String>,
+    /// The ID of the cluster that the agent reaches, if it differs from clusterID. Nothing is applied to that cluster
+    /// until "kubectl clusterrollout rebind" accepts it.
+    #[serde(default, rename = "observedClusterID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub observed_cluster_id: Option<String>,
     /// The version of the agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]

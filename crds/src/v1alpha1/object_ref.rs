@@ -30,6 +30,16 @@ impl ObjectRef {
         self.api_version.split_once('/').map_or("", |(group, _)| group)
     }
 
+    /// Returns true if the object is a `CronJob`.
+    pub fn is_cron_job(&self) -> bool {
+        (self.group(), self.kind.as_str()) == ("batch", "CronJob")
+    }
+
+    /// Returns the dot-separated path at which an object of this kind has its pod spec, if it has one.
+    pub fn pod_spec_path(&self) -> &'static str {
+        if self.is_cron_job() { "spec.jobTemplate.spec.template.spec" } else { "spec.template.spec" }
+    }
+
     /// Returns true if both references identify the same object, ignoring the API version.
     pub fn is_same(&self, other: &Self) -> bool {
         let Self { api_version: _, kind, namespace, name } = self;

@@ -110,7 +110,7 @@ impl Payload {
     pub fn fields_for(&self, member: &str, labels: &BTreeMap<String, String>) -> Vec<FieldValue> {
         let Some(fields) = self.fields() else { return Vec::new() };
         let overrides = self.overrides.iter().filter(|entry| entry.applies_to(member, labels));
-        overrides.fold(fields.set.clone(), |set, entry| FieldsPayload::with_images(set, &entry.images))
+        overrides.fold(fields.set.clone(), |set, entry| fields.with_images(set, &entry.images))
     }
 
     /// Returns the zero-based indexes of the overrides that apply to a member.
@@ -226,9 +226,11 @@ impl Workload {
         if let Some(kind) = kind {
             return Content::Images(WorkloadPayload { kind, namespace, name, images, if_missing });
         }
-        let mut set: Vec<FieldValue> = images.iter().map(FieldValue::from_image).chain(set).collect();
+        let object = self.object();
+        let mut set: Vec<FieldValue> =
+            images.iter().map(|image| FieldValue::from_image(&object, image)).chain(set).collect();
         set.sort_by(|one, other| one.path.cmp(&other.path));
-        Content::Fields(FieldsPayload { object: self.object(), location, set, if_missing })
+        Content::Fields(FieldsPayload { object, location, set, if_missing })
     }
 }
 

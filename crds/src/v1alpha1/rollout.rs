@@ -61,7 +61,8 @@ pub struct ClusterScopeRolloutSpec {
     /// allowed (see manifests in the agent chart's values), except Secret. Each object needs apiVersion, kind,
     /// metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
     /// a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
-    /// when parsed.
+    /// when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
+    /// hooks, are never applied. The Accepted condition lists them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.all(one, one.kind != 'Secret' || one.apiVersion != 'v1')").message("Secrets cannot be rolled out, because anyone who can read rollouts could read their data").reason(Reason::FieldValueForbidden))]
@@ -174,10 +175,18 @@ pub struct RolloutStrategy {
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_unreachable: IntOrPercent,
     /// The maximum time for a cluster to become healthy after it is assigned the revision, in seconds. A cluster that
-    /// takes longer has failed. Its rollback has a deadline of the same length. 1 to 86400. Defaults to 600.
+    /// takes longer has failed. Its rollback has a deadline of the same length. So does its recovery from a disruption
+    /// later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
     #[serde(default = "default_progress_deadline")]
     #[schemars(range(min = 1, max = 86_400))]
     pub progress_deadline_seconds: i64,
+    /// The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
+    /// when pods crash, cannot pull their image or stop being ready, and when the pods do not reveal the cause. If pods
+    /// are only pending, starting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400. Defaults to
+    /// 60.
+    #[serde(default = "default_unhealthy_grace_period")]
+    #[schemars(range(min = 1, max = 86_400))]
+    pub unhealthy_grace_period_seconds: i64,
     /// The minimum time that a cluster must be continuously healthy before it counts as healthy, in seconds. Until then
     /// it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it. 0 to 86399.
     /// Defaults to 0, so a cluster counts as soon as it is healthy.
@@ -291,6 +300,10 @@ fn default_max_failures() -> IntOrPercent {
 
 fn default_rollback_concurrency() -> IntOrPercent {
     IntOrPercent::Percent(100)
+}
+
+fn default_unhealthy_grace_period() -> i64 {
+    60
 }
 
 fn default_progress_deadline() -> i64 {

@@ -47,6 +47,14 @@ impl Scopes {
         scopes
     }
 
+    /// Returns true if the object is in one of these scopes.
+    pub fn includes(&self, object: &ObjectRef) -> bool {
+        match object.namespace.as_str() {
+            "" => self.kinds.contains(&kind_resource_name(object)),
+            namespace => self.namespaces.contains(namespace),
+        }
+    }
+
     /// Returns the scopes of a rollout that cannot be parsed. No role grants them by name.
     pub fn unknown() -> Self {
         Self { namespaces: BTreeSet::from(["(unknown)".to_owned()]), kinds: BTreeSet::new() }

@@ -10,8 +10,10 @@ use crate::{Approval, Revision};
 /// cluster over HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+// For kstatus, which Helm and Flux use, an object without a status is ready.
+#[schemars(extend("default" = {"observedGeneration": -1}))]
 pub struct ClusterScopeRolloutStatus {
-    /// The metadata.generation that this status reflects.
+    /// The metadata.generation that this status reflects, or -1 until the controller has seen the rollout.
     #[serde(default)]
     pub observed_generation: i64,
     /// The conditions Accepted, Ready, Reconciling, Stalled, Degraded and Complete, following the kstatus conventions.
@@ -96,7 +98,8 @@ pub enum Phase {
     Paused,
     /// The rollout is on hold. See waitingOn for the reason.
     Holding,
-    /// Too many clusters failed or a user aborted the run, and every updated cluster is rolling back.
+    /// Too many clusters failed, a user aborted the run, or the spec was reverted to the accepted revision, and every
+    /// updated cluster is rolling back.
     RollingBack,
     /// Every reachable updated cluster has been restored to its previous state and is as healthy as it was before.
     RolledBack,
@@ -212,6 +215,11 @@ pub struct GateStatus {
     /// The evaluation time of the queries. Evaluating them at this time reproduces the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measured_at: Option<MicroTime>,
+    /// Findings that do not hold the run but may make the gate blind, such as a query that returned no series in its
+    /// preflight. At most 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), inner(length(max = 1024)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub warnings: Vec<String>,
 }
 
 /// The verdict of a measurement or of a whole gate.

@@ -1,8 +1,8 @@
 # Default values for rollout-hub. `make fix` generates docs/reference/helm-values.md from the comment above each key.
 
-# Namespace of the controller. Pass the same name to `helm --namespace`. Object names are fixed, so a cluster can run
-# only one hub.
-namespace: rollout-system
+# Namespace of the controller, if it differs from the release namespace. The namespace must exist. Object names are
+# fixed, so a cluster can run only one hub.
+namespace: ""
 
 # Number of controller replicas, each with a replica of the store: 1, 3 or 5. Three replicas tolerate one failure.
 # Change this value in an upgrade of its own.
@@ -25,6 +25,8 @@ image:
 imagePullSecrets: []
 
 serviceAccount:
+  # Create the ServiceAccount. If false, a ServiceAccount with this name must exist.
+  create: true
   # Name of the controller's ServiceAccount.
   name: global-controller
   # Annotations for the ServiceAccount.
@@ -76,8 +78,8 @@ gates:
 
 prometheus:
   # Prometheus servers for metric analysis. Each has a `name` and an `address`, and optionally `tls`, `bearerTokenFile`,
-  # `basicAuth`, `secretRef`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent` and `namespaces`. Reloaded without
-  # a restart.
+  # `basicAuth`, `secretRef`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent`, `namespaces` and `queryLanguage`
+  # (`PromQL`, `MetricsQL` or `Other`). Reloaded without a restart.
   sources: []
   # Secret to mount at `/etc/global-controller/prometheus`, for `bearerTokenFile`, `basicAuth` and `tls`.
   filesSecretName: ""
@@ -163,6 +165,11 @@ remoteAgents:
   tolerations: []
   # Affinity for remote agents and the inventory importer. Defaults to `affinity`.
   affinity: {}
+  # Additional arguments for remote agents.
+  extraArgs: []
+  serviceAccount:
+    # Annotations for the ServiceAccounts of remote agents and the inventory importer.
+    annotations: {}
   # Resources of each remote agent and of the inventory importer. Allow about 1 MiB of memory per member.
   resources:
     requests:
@@ -178,6 +185,13 @@ inventory:
   # Namespaces that contain the inventory objects and their credentials. The importer can read all Secrets in them,
   # so ClusterRollout's own namespaces are rejected.
   namespaces: []
+  # Additional arguments for the inventory importer.
+  extraArgs: []
+
+discovery:
+  # Groups that may read the controller's ClusterRoleBinding, in which the kubectl plugin finds the controller's
+  # namespace. Other users must pass `--controller-namespace`.
+  groups: [system:authenticated]
 
 dashboard:
   # Loopback port of the dashboard and its API, used by `kubectl port-forward` and the kubectl plugin.
@@ -275,3 +289,28 @@ nodeSelector: {}
 tolerations: []
 # Affinity for all pods, in addition to the chart's spread constraints for nodes and zones.
 affinity: {}
+# Spread constraints for all pods, which replace the chart's own. `labelSelector` defaults to the pod's component.
+topologySpreadConstraints: []
+# Additional labels for all objects and pods. Selectors and volume claims do not get them.
+commonLabels: {}
+# Security context of all pods, in addition to `runAsNonRoot` and the default seccomp profile. On OpenShift, which
+# assigns the IDs, set `enabled` to false.
+podSecurityContext:
+  enabled: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+# Security context of the containers, in addition to a read-only root file system, no capabilities and no privilege
+# escalation.
+securityContext: {}
+# Additional environment variables for all pods, for example `[{name: HTTPS_PROXY, value: "http://proxy:3128"}]`.
+# `extraEnv` under `remoteAgents` or `uninstall` replaces this list for those pods, even if it is empty.
+extraEnv: []
+# Additional volumes for all pods.
+# `extraVolumes` under `remoteAgents` or `uninstall` replaces this list for those pods, even if it is empty.
+extraVolumes: []
+# Additional volume mounts for all pods.
+# `extraVolumeMounts` under `remoteAgents` or `uninstall` replaces this list for those pods, even if it is empty.
+extraVolumeMounts: []
+# Additional arguments for the controller.
+extraArgs: []

@@ -1,9 +1,9 @@
 # Default values for rollout-member. `make fix` generates docs/reference/helm-values.md from the comment above each key.
 # No value is required: `kubectl clusterrollout enroll` creates a Secret with the member name and the hub address.
 
-# Namespace of the agent. Pass the same name to `helm --namespace`. Object names are fixed, so a cluster can run only
-# one installation. On the hub, use `rollout-agent`: the controller's namespace is rejected.
-namespace: rollout-system
+# Namespace of the agent, if it differs from the release namespace. The namespace must exist. Object names are fixed, so
+# a cluster can run only one installation. On the hub, use `rollout-agent`: the controller's namespace is rejected.
+namespace: ""
 
 member:
   # Name of this cluster. Must match its MemberCluster on the hub and its certificate. Defaults to the enrolled name.
@@ -32,6 +32,8 @@ image:
 imagePullSecrets: []
 
 serviceAccount:
+  # Create the ServiceAccount. If false, a ServiceAccount with this name must exist.
+  create: true
   # Name of the agent's ServiceAccount.
   name: cluster-agent
   # Annotations for the ServiceAccount.
@@ -64,6 +66,8 @@ prometheus:
   # Base URL of this cluster's Prometheus, for example `http://prometheus.monitoring:9090`. The agent queries it for
   # rollouts with `analysis.from: Member`. If empty, such rollouts are put on hold at their pauses.
   url: ""
+  # Headers to send with each query, for example `{X-Scope-OrgID: shop}`. Do not use them for credentials.
+  headers: {}
   # Secret to mount at `/etc/cluster-agent/prometheus`.
   filesSecretName: ""
   # Key of a bearer token in that Secret.
@@ -148,3 +152,23 @@ tolerations:
   effect: NoSchedule
 # Affinity for the agent pods.
 affinity: {}
+# Additional labels for all objects and pods. Selectors and volume claims do not get them.
+commonLabels: {}
+# Security context of the agent pods, in addition to `runAsNonRoot` and the default seccomp profile. On OpenShift, which
+# assigns the IDs, set `enabled` to false.
+podSecurityContext:
+  enabled: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+# Security context of the containers, in addition to a read-only root file system, no capabilities and no privilege
+# escalation.
+securityContext: {}
+# Additional environment variables for the agent pods, for example `[{name: HTTPS_PROXY, value: "http://proxy:3128"}]`.
+extraEnv: []
+# Additional volumes for the agent pods.
+extraVolumes: []
+# Additional volume mounts for the agent pods.
+extraVolumeMounts: []
+# Additional arguments for the agent.
+extraArgs: []

@@ -44,8 +44,12 @@ pub(super) async fn build(
     };
     let command = |arguments: &[&str]| {
         let launch = Launch::new(&go).args(arguments).env("CGO_ENABLED", "0").env("GOWORK", "off").dir(source);
-        // Flux needs a newer Go toolchain, which Go downloads automatically.
-        let launch = if origin == Origin::Flux { launch.env("GOTOOLCHAIN", "auto") } else { launch };
+        // These modules need a newer Go toolchain, which Go downloads automatically.
+        let launch = if matches!(origin, Origin::Flux | Origin::VictoriaMetrics) {
+            launch.env("GOTOOLCHAIN", "auto")
+        } else {
+            launch
+        };
         GC_ENV.iter().fold(launch, |launch, (key, value)| launch.env(key, value))
     };
     let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1));
@@ -103,7 +107,7 @@ fn packages(origin: Origin) -> &'static [&'static str] {
         }
         Origin::Alertmanager => &["github.com/prometheus/alertmanager/cmd/alertmanager"],
         // All tools declared in go.mod.
-        Origin::Flux => &["tool"],
+        Origin::Flux | Origin::VictoriaMetrics => &["tool"],
     }
 }
 

@@ -49,6 +49,8 @@ pub enum Tool {
     Miniredis,
     /// Receives OTLP traces and logs them.
     Otelcol,
+    /// Scrapes metrics and serves queries in `MetricsQL`.
+    VictoriaMetrics,
 }
 
 impl Tool {
@@ -95,6 +97,7 @@ impl Tool {
             Self::ArgocdRepoServer => "argocd-repo-server",
             Self::Miniredis => "miniredis",
             Self::Otelcol => "otelcol",
+            Self::VictoriaMetrics => "victoria-metrics",
         }
     }
 
@@ -114,6 +117,7 @@ impl Tool {
             }
             Self::Miniredis => (2, 33),
             Self::Otelcol => (0, 120),
+            Self::VictoriaMetrics => (1, 148),
         }
     }
 
@@ -165,12 +169,20 @@ pub(crate) enum Origin {
     ArgoCd,
     /// The OpenTelemetry Collector.
     Collector,
+    VictoriaMetrics,
 }
 
 impl Origin {
     /// All origins, fastest to obtain first.
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Prometheus, Self::Alertmanager, Self::Collector, Self::ArgoCd, Self::Flux, Self::Kubernetes];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Prometheus,
+        Self::Alertmanager,
+        Self::VictoriaMetrics,
+        Self::Collector,
+        Self::ArgoCd,
+        Self::Flux,
+        Self::Kubernetes,
+    ];
 
     /// Returns the tools of this origin.
     pub(crate) fn tools(self) -> impl Iterator<Item = Tool> {
@@ -181,6 +193,7 @@ impl Origin {
             Self::Flux => &Tool::FLUX,
             Self::ArgoCd => &Tool::ARGO_CD,
             Self::Collector => &[Tool::Otelcol],
+            Self::VictoriaMetrics => &[Tool::VictoriaMetrics],
         };
         tools.iter().copied()
     }
@@ -194,6 +207,7 @@ impl Origin {
             Self::Flux => "flux",
             Self::ArgoCd => "argo-cd",
             Self::Collector => "collector",
+            Self::VictoriaMetrics => "victoria-metrics",
         }
     }
 
@@ -208,7 +222,7 @@ impl Origin {
             Self::Kubernetes if tools.contains(&Tool::KubeApiserver) => 14,
             Self::Kubernetes => 4,
             Self::Prometheus => 7,
-            Self::Alertmanager => 2,
+            Self::Alertmanager | Self::VictoriaMetrics => 2,
             Self::Flux => 12,
             Self::ArgoCd => 10,
             Self::Collector => 5,

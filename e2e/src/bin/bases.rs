@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use e2e::assets::{Assets, Tool};
-use e2e::bases::files;
+use e2e::bases::{chart_files, files};
 use e2e::disk;
 use e2e::progress::Progress;
 
@@ -15,6 +15,9 @@ async fn main() -> ExitCode {
 
 async fn run() -> Result<ExitCode> {
     let assets = Assets::ensure(&[Tool::Helm], &Progress::stderr()).await?;
+    for (file, text) in chart_files()? {
+        disk::write(&file, text)?;
+    }
     for (file, text) in files(&assets).await? {
         disk::write(&file, text)?;
     }

@@ -14,7 +14,7 @@ use crate::process::{Launch, Process};
 use crate::progress::Progress;
 use crate::{disk, objects};
 
-/// Namespace, name prefix and dashboard port of the controller pods.
+/// Namespace, name prefix and dashboard port of the controller pods. A port-forward works in any namespace.
 const PODS: (&str, &str, u16) = ("rollout-system", "global-controller", 8080);
 /// Maximum number of controller replicas.
 const MAX_REPLICAS: usize = 5;
@@ -38,14 +38,14 @@ impl StreamingServer {
             let target = json!({"port": dashboard_port, "address": address_of(&plane.server().url, &name)});
             let forward = json!({
                 "apiVersion": "kwok.x-k8s.io/v1alpha1",
-                "kind": "PortForward",
-                "metadata": {"namespace": namespace, "name": name},
-                "spec": {"forwards": [{"ports": [dashboard_port], "target": target}]},
+                "kind": "ClusterPortForward",
+                "metadata": {"name": name},
+                "spec": {"selector": {"matchNames": [name]}, "forwards": [{"ports": [dashboard_port], "target": target}]},
             });
             let exec = json!({
                 "apiVersion": "kwok.x-k8s.io/v1alpha1",
                 "kind": "Exec",
-                "metadata": forward["metadata"],
+                "metadata": {"namespace": namespace, "name": name},
                 "spec": {"execs": [{"local": {"workDir": dir.join(&name)}}]},
             });
             text.push_str(&objects::to_yaml(&[forward, exec])?);

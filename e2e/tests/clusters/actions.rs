@@ -248,18 +248,18 @@ async fn rule_06_and_48_undo_restores_revision_from_history(playground: &Playgro
     assert!(stdout.starts_with("clusterscoperollout/checkout spec restored to revision "), "{stdout}");
     let again = playground.plugin().run(&plugin_args(&["undo", ROLLOUT])).await.unwrap();
     assert_fails(&again, &["nothing to undo: rollout checkout has no other accepted revision"]);
-    wait_for_run(playground, ROLLOUT, 5, Phase::Holding).await;
+    wait_for_run(playground, ROLLOUT, 5, Phase::Succeeded).await;
     let json = playground.plugin().ok(&plugin_args(&["history", ROLLOUT, "-o", "json"])).await.unwrap();
     let history: RolloutHistory = serde_json::from_str(&json).unwrap();
     let outcomes: Vec<_> = history.runs.iter().map(|run| run.outcome).collect();
-    let ended = [RunOutcome::Aborted, RunOutcome::RolledBack, RunOutcome::Succeeded, RunOutcome::Superseded];
-    assert_eq!(outcomes, ended.map(Some).into_iter().chain([None]).collect::<Vec<_>>());
+    let ended = [RunOutcome::Aborted, RunOutcome::RolledBack, RunOutcome::Succeeded, RunOutcome::Reverted];
+    assert_eq!(outcomes, ended.into_iter().chain([RunOutcome::Succeeded]).map(Some).collect::<Vec<_>>());
     assert_eq!(history.accepted_revision.as_ref(), Some(&history.runs[4].revision));
     assert_eq!(history.payloads[&history.runs[3].revision].workload().unwrap().images["app"], V3);
     let table = playground.plugin().ok(&plugin_args(&["history", ROLLOUT])).await.unwrap();
-    assert!(table.contains("aborted by alice") && table.contains("InProgress"), "{table}");
-    let superseded = history.runs[3].revision.to_string();
-    playground.plugin().ok(&plugin_args(&["undo", ROLLOUT, "--to-revision", &superseded[..8]])).await.unwrap();
+    assert!(table.contains("aborted by alice") && table.contains("Reverted"), "{table}");
+    let reverted = history.runs[3].revision.to_string();
+    playground.plugin().ok(&plugin_args(&["undo", ROLLOUT, "--to-revision", &reverted[..8]])).await.unwrap();
     wait_for_run(playground, ROLLOUT, 6, Phase::Holding).await;
 }
 

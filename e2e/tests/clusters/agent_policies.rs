@@ -107,6 +107,18 @@ async fn default_values_allow_only_images(cluster: &ControlPlane) {
             .await;
     }
 
+    let create = ["create", "cronjob", "-n", "shop", "report", "--image=report:v1", "--schedule=0 3 29 2 *"];
+    cluster.kubectl().ok(&create).await.unwrap();
+    let cron_jobs = "/apis/batch/v1/namespaces/shop/cronjobs";
+    for spec in [
+        json!({"schedule": "* * * * *"}),
+        json!({"jobTemplate": host_pid()}),
+        json!({"jobTemplate": {"metadata": {"labels": {"a": "b"}}}}),
+        json!({"jobTemplate": {"spec": {"parallelism": 9}}}),
+    ] {
+        token.assert_denied(Patch(cron_jobs, "report", json!({"spec": spec})), IMAGES_ONLY).await;
+    }
+
     let pods = core("shop", "pods");
     token.assert_allowed(Delete(&pods, "stuck")).await;
     for pod in ["ready", "job"] {

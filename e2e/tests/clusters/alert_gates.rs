@@ -75,8 +75,8 @@ async fn webhook_requires_token(playground: &Playground) {
 
 async fn missing_watchdog_holds(playground: &Playground, alertmanager: &Alertmanager) {
     apply(playground, &checkout(V2, 10)).await;
-    let held = wait_for_reason(playground, "checkout", "GateNoData").await;
-    assert_eq!((held.phase, held.step, held.counts.assigned), (Some(Phase::Holding), 1, 1));
+    let held = wait_for_reason(playground, "checkout", "SourceUnreachable").await;
+    assert_eq!((held.phase, held.step, held.counts.assigned), (Some(Phase::Holding), 1, 0));
     let message = held.waiting_on.unwrap().message;
     assert_contains_all(
         &message,

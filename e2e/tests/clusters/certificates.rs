@@ -26,19 +26,21 @@ const LIFETIMES: &str = "certificateSeconds: 20\n      caSeconds: 160";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renewals_ca_rotation_and_upgrade_do_not_disrupt_rollouts() {
-    let fleet = InstalledFleet::empty("certificates", &MEMBERS).await;
+    let mut fleet = InstalledFleet::empty("certificates", &MEMBERS).await;
+    fleet.namespace = "elsewhere";
     let assets = assets().await;
     let chart = charts::template(
         &assets,
         "rollout-hub",
-        &["--no-hooks", "--set", "replicaCount=3,operations.login=false,remoteAgents.replicas=1"],
+        &["--set", "namespace=elsewhere,replicaCount=3,operations.login=false,remoteAgents.replicas=1"],
     )
     .await
     .unwrap();
     let chart = chart.replace("certificateSeconds: 7776000", LIFETIMES);
     assert!(chart.contains(LIFETIMES), "{chart}");
-    fleet.hub.kubectl().ok(&["create", "namespace", SYSTEM]).await.unwrap();
-    fleet.hub.kubectl().apply_server_side(&chart).await.unwrap();
+    fleet.hub.kubectl().ok(&["create", "namespace", fleet.namespace]).await.unwrap();
+    let applied = fleet.hub.kubectl().apply_server_side(&chart).await.unwrap();
+    assert!(!applied.contains("uninstall"), "kubectl ignores hook annotations: {applied}");
     fleet.wait_for_controllers().await;
     let started = Instant::now();
     let urls = urls(&fleet).await;
@@ -112,9 +114,13 @@ async fn agent_with_expired_certificate_is_reenrolled(fleet: &InstalledFleet, ur
     // Wait for the agent's certificate to expire.
     tokio::time::sleep(Duration::from_secs(21)).await;
     patch("null").await;
+    let blocked = r#"-o=jsonpath={.status.conditions[?(@.type=="Blocked")].reason}"#;
+    let (hub, blocked) = (fleet.hub.kubectl(), ["get", "mc", fleet.members[1].name(), blocked]);
+    wait_for_output(&hub, &blocked, "EnrollmentFailed").await;
     let stdout = fleet.enroll(&fleet.members[1], &["--hub-url", urls]).await;
     assert_contains_all(&stdout, &["agent is managed by Helm, so its spec and image are unchanged"]);
     fleet.roll_out("steady", V3).await;
+    wait_for_output(&hub, &blocked, "").await;
     assert_eq!((member.ok(&get_args).await.unwrap(), member.ok(&get_assignment_uid).await.unwrap()), before);
 }
 
@@ -151,7 +157,7 @@ async fn upgrade_controllers(fleet: &InstalledFleet) {
     let watch = tokio::spawn(longest_time_without_a_leader(fleet.controller_ips().await, longest));
     let image =
         format!("statefulset/global-controller global-controller=registry.example.com/global-controller:{NEXT_TAG}");
-    let command = ["-n", SYSTEM, "set", "image"].into_iter().chain(image.split(' ')).collect::<Vec<_>>();
+    let command = ["-n", fleet.namespace, "set", "image"].into_iter().chain(image.split(' ')).collect::<Vec<_>>();
     fleet.hub.kubectl().ok(&command).await.unwrap();
     let done = fleet.wait_for_controllers();
     let mut done = std::pin::pin!(done);
@@ -215,7 +221,8 @@ async fn urls(fleet: &InstalledFleet) -> String {
 /// Returns the replica CA certificates published to joining members.
 async fn replica_cas(fleet: &InstalledFleet) -> BTreeSet<String> {
     let path = r"-o=jsonpath={.data.ca\.crt}";
-    let text = fleet.hub.kubectl().ok(&["-n", SYSTEM, "get", "configmap", "rollout-join", path]).await.unwrap();
+    let text =
+        fleet.hub.kubectl().ok(&["-n", fleet.namespace, "get", "configmap", "rollout-join", path]).await.unwrap();
     text.split_inclusive("-----END CERTIFICATE-----")
         .map(|pem| pem.trim().to_owned())
         .filter(|pem| !pem.is_empty())

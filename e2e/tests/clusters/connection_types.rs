@@ -3,7 +3,9 @@
 //! `KubeFed`).
 
 mod admin_kubeconfig;
+mod cluster_identity;
 mod inventory;
+mod kubeconfigs;
 
 use std::collections::BTreeMap;
 
@@ -81,6 +83,7 @@ async fn rollout_and_rollback_work_for_every_connection_type() {
         wait_for_condition(&playground, member, "Reachable", "True").await;
     }
     roll_back_then_succeed(&playground).await;
+    cluster_identity::member_is_a_cluster_not_a_name(&playground, &file).await;
     unlisted_member_is_cordoned_until_relisted(&playground, &file).await;
     admin_kubeconfig::admin_kubeconfig_gives_rollouts_only_what_the_values_name(&playground).await;
     unusable_kubeconfig_is_reported(&playground).await;
@@ -88,6 +91,7 @@ async fn rollout_and_rollback_work_for_every_connection_type() {
     inventory::objects_created_by_hand_are_not_taken_over(&playground).await;
     inventory::importer_token_reaches_only_imported_objects(&playground).await;
     inventory::error_affects_only_its_object(&playground).await;
+    kubeconfigs::kubeconfigs_work_or_show_their_error(&playground).await;
     stop_fleet(playground).await;
 }
 

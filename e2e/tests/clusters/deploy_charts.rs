@@ -1,5 +1,7 @@
 //! The charts render objects that a real API server accepts.
 
+mod conventions;
+
 use crate::common::{assets, cluster};
 use e2e::bases;
 use e2e::control_plane::Role;
@@ -41,6 +43,7 @@ async fn api_server_accepts_both_charts() {
         assert!(!output.stderr.contains("Warning"), "{chart}: {}", output.stderr);
         assert!(output.stdout.contains("serverside-applied"), "{chart}: {}", output.stdout);
     }
+    conventions::other_installation_methods_work(&cluster, &dir).await;
     cluster.stop().await;
 }
 
@@ -65,7 +68,7 @@ async fn member_chart_requires_member_name_with_external_certificate() {
 #[tokio::test]
 async fn kustomize_bases_match_charts() {
     let assets = assets().await;
-    for (file, text) in bases::files(&assets).await.unwrap() {
+    for (file, text) in [bases::chart_files().unwrap(), bases::files(&assets).await.unwrap()].concat() {
         let committed = std::fs::read_to_string(&file).unwrap_or_default();
         assert!(committed == text, "{} is out of date: run make bases", file.display());
     }
@@ -107,29 +110,14 @@ fn pod_templates(objects: &[Value]) -> Vec<&Value> {
 }
 
 #[tokio::test]
-async fn every_hub_pod_gets_scheduling_values_labels_and_resources() {
-    let values = "priorityClassName=high,nodeSelector.pool=infra,tolerations[0].key=infra,imagePullSecrets[0].name=pull,\
-        affinity.nodeAffinity.marker=set,podLabels.team=platform,podAnnotations.owner=platform";
+async fn pods_in_the_members_namespace_can_have_their_own_values() {
+    let values = "nodeSelector.pool=infra,imagePullSecrets[0].name=pull,extraVolumes[0].name=ca";
     let objects = render_hub(&[ALL_PODS, values]).await.unwrap();
-    let expected = json!({
-        "priorityClassName": "high",
-        "nodeSelector": {"kubernetes.io/os": "linux", "pool": "infra"},
-        "tolerations": [{"key": "infra"}],
-        "imagePullSecrets": [{"name": "pull"}],
-        "affinity": {"nodeAffinity": {"marker": "set"}},
-    });
-    for pod in pod_templates(&objects) {
-        for (field, value) in expected.as_object().unwrap() {
-            assert_eq!(&pod["spec"][field], value, "{pod}");
-        }
-        let (metadata, resources) = (&pod["metadata"], &pod["spec"]["containers"][0]["resources"]);
-        assert!(metadata["labels"]["team"] == "platform" && metadata["annotations"]["owner"] == "platform", "{pod}");
-        assert!(resources["requests"]["cpu"].is_string() && resources["limits"]["memory"].is_string(), "{pod}");
-    }
     let budget = find(&objects, "PodDisruptionBudget", "cluster-agent-remote");
     assert_eq!(budget["spec"]["selector"], find(&objects, "Deployment", "cluster-agent-remote")["spec"]["selector"]);
 
-    let overrides = "remoteAgents.imagePullSecrets[0].name=members,remoteAgents.nodeSelector.pool=members";
+    let overrides = "remoteAgents.imagePullSecrets[0].name=members,remoteAgents.nodeSelector.pool=members,\
+        remoteAgents.extraVolumes[0].name=members";
     let objects = render_hub(&[ALL_PODS, values, overrides]).await.unwrap();
     for (kind, name, secret, pool) in [
         ("Deployment", "cluster-agent-remote", "members", "members"),
@@ -138,6 +126,8 @@ async fn every_hub_pod_gets_scheduling_values_labels_and_resources() {
     ] {
         let spec = &find(&objects, kind, name)["spec"]["template"]["spec"];
         assert!(spec["imagePullSecrets"][0]["name"] == secret && spec["nodeSelector"]["pool"] == pool, "{spec}");
+        let volumes = spec["volumes"].as_array().unwrap();
+        assert_eq!(volumes.iter().any(|volume| volume["name"] == "ca"), kind == "StatefulSet", "{spec}");
     }
 }
 
@@ -163,8 +153,8 @@ async fn proxy_login_requires_a_secret_and_ports_can_be_restricted() {
     assert!(error.contains("requires dashboard.proxySecretName"), "{error}");
     let objects = render_hub(&[RESTRICTED]).await.unwrap();
     let rules = json!([
-        {"ports": [{"port": "agents"}, {"port": "operations"}]},
-        {"ports": [{"port": "dashboard"}], "from": [{"podSelector": {"matchLabels": {"app": "proxy"}}}]},
+        {"ports": [{"port": "agents", "protocol": "TCP"}, {"port": "operations", "protocol": "TCP"}]},
+        {"ports": [{"port": "dashboard", "protocol": "TCP"}], "from": [{"podSelector": {"matchLabels": {"app": "proxy"}}}]},
     ]);
     assert_eq!(find(&objects, "NetworkPolicy", "global-controller")["spec"]["ingress"], rules);
     for (service, range) in [("global-controller-dashboard", "10.1.0.0/16"), ("global-controller", "10.2.0.0/16")] {

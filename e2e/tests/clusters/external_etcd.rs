@@ -1,4 +1,5 @@
-//! Controllers that store their state in an external three-member etcd cluster.
+//! Controllers that store their state in an external three-member etcd cluster. Helm installs them into a namespace of
+//! the user's choice, on a tainted node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,12 +9,26 @@ use e2e::assets::{Assets, Tool};
 use e2e::part::{Part, Readiness};
 use e2e::ports::Port;
 use e2e::process::Launch;
-use e2e::repository;
 
+use crate::common::docs::Shell;
 use crate::common::installed::{InstalledFleet, SYSTEM};
-use crate::common::{V1, V2, V3, assets};
+use crate::common::{V1, V2, V3, assets, eventually, wait_for_output};
 
 const MEMBERS: usize = 3;
+const PLATFORM: &str = "platform";
+/// Installs every pod of the chart on a hub whose only node is set aside for the platform team.
+const INSTALL: &str = r#"
+kubectl taint node node-1 example.com/platform:NoSchedule
+kubectl label node node-1 example.com/pool=platform
+kubectl create namespace argocd
+helm install hub "$CHART" --namespace platform --create-namespace --set "store.etcd.endpoints={$ENDPOINTS}" -f - <<'YAML'
+replicaCount: 3
+tolerations: [{key: example.com/platform, operator: Exists, effect: NoSchedule}]
+nodeSelector: {example.com/pool: platform}
+topologySpreadConstraints: [{topologyKey: kubernetes.io/hostname, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}]
+remoteAgents: {replicas: 1}
+inventory: {from: [argo-cd], namespaces: [argocd]}
+YAML"#;
 
 /// A three-member etcd cluster.
 struct Etcd {
@@ -50,23 +65,25 @@ impl Etcd {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollouts_survive_controller_and_etcd_member_failures() {
-    let fleet = InstalledFleet::empty("etcd", &["prod-us-east"]).await;
-    let assets = assets().await;
-    let etcd = Etcd::start(&assets, fleet.dir()).await;
-    let endpoints = format!("store.etcd.endpoints={{{}}}", etcd.endpoints);
-    let (helm, chart) =
-        (fleet.hub.kubectl().plugin(assets.path(Tool::Helm)), repository().join("deploy/charts/rollout-hub"));
-    let install = ["install", "rollout-hub", chart.to_str().unwrap(), "--namespace", SYSTEM, "--create-namespace"];
-    helm.ok(&[&install[..], &["--set", "replicaCount=3", "--set", &endpoints]].concat()).await.unwrap();
+    let mut fleet = InstalledFleet::empty("etcd", &["prod-us-east"]).await;
+    fleet.namespace = PLATFORM;
+    let etcd = Etcd::start(&assets().await, fleet.dir()).await;
+    let shell = fleet.shell().await;
+    shell.with_env("ENDPOINTS", &etcd.endpoints).run(INSTALL).await;
     fleet.wait_for_controllers().await;
     fleet.enroll(&fleet.members[0], &[]).await;
     fleet.roll_out("steady", V2).await;
+    tenant_finds_the_controller_and_cannot_pose_as_it(&fleet, &shell).await;
 
     let kubectl = fleet.hub.kubectl();
+    let nodes = ["-n", crds::REMOTE_AGENT_NAMESPACE, "get", "pods", "-o=jsonpath={.items[*].spec.nodeName}"];
+    wait_for_output(&kubectl, &nodes, "node-1 node-1").await;
+    let agents = shell.run("kubectl --context prod-us-east get daemonsets -A -o=jsonpath={..metadata.namespace}").await;
+    assert!(agents.contains(SYSTEM) && !agents.contains(PLATFORM), "the hub's namespace is not the agent's: {agents}");
     for number in 0..MEMBERS {
         // Deleting each pod in turn includes the leader.
         let pod = format!("global-controller-{number}");
-        kubectl.ok(&["-n", SYSTEM, "delete", "pod", &pod, "--grace-period=1"]).await.unwrap();
+        kubectl.ok(&["-n", PLATFORM, "delete", "pod", &pod, "--grace-period=1"]).await.unwrap();
         fleet.roll_out("steady", if number % 2 == 0 { V3 } else { V2 }).await;
         fleet.wait_for_controllers().await;
     }
@@ -77,7 +94,7 @@ async fn rollouts_survive_controller_and_etcd_member_failures() {
         // Let the restarted member catch up before killing the next one.
         tokio::time::sleep(Duration::from_secs(3)).await;
     }
-    kubectl.ok(&["-n", SYSTEM, "delete", "pods", "--all", "--grace-period=1"]).await.unwrap();
+    kubectl.ok(&["-n", PLATFORM, "delete", "pods", "--all", "--grace-period=1"]).await.unwrap();
     fleet.roll_out("steady", V3).await;
     let history = fleet.plugin.ok(&["history", "steady", "-o", "json"]).await.unwrap();
     let history: crds::RolloutHistory = serde_json::from_str(&history).unwrap();
@@ -86,6 +103,28 @@ async fn rollouts_survive_controller_and_etcd_member_failures() {
 
     let claims = kubectl.ok(&["get", "pvc", "-A", "-o", "name"]).await.unwrap();
     assert_eq!(claims, "", "the controllers need no volumes");
-    helm.ok(&["uninstall", "rollout-hub", "--namespace", SYSTEM, "--timeout=110s"]).await.unwrap();
+    // Helm waits for the hook's Job, which must tolerate the taint too.
+    shell.run("helm uninstall hub --namespace platform --timeout=110s").await;
     kubectl.ok(&["delete", "csro", "steady", "--timeout=20s"]).await.unwrap();
+}
+
+async fn tenant_finds_the_controller_and_cannot_pose_as_it(fleet: &InstalledFleet, shell: &Shell) {
+    // The tenant owns the namespace that the plugin would use by default, and runs a look-alike there.
+    let setup = "kubectl create namespace rollout-system
+        kubectl -n rollout-system run global-controller-9 --image=impostor -l app.kubernetes.io/name=global-controller
+        kubectl -n platform create role forward --verb=get,list,create --resource=pods,pods/portforward
+        kubectl -n platform create rolebinding forward --role=forward --user=ann";
+    shell.run(setup).await;
+    eventually("the tenant to reach the controller", || async {
+        let output = fleet.plugin.run(&["--as=ann", "history", "steady"]).await?;
+        Ok(if output.stdout.contains("Succeeded") { Ok(()) } else { Err(output.stderr) })
+    })
+    .await;
+    shell.run("kubectl delete clusterrolebinding global-controller-discovery").await;
+    eventually("the plugin to ask for the namespace instead of guessing", || async {
+        let output = fleet.plugin.run(&["--as=ann", "history", "steady"]).await?;
+        Ok(if output.stderr.contains("--controller-namespace") { Ok(()) } else { Err(output.stderr) })
+    })
+    .await;
+    fleet.plugin.ok(&["--as=ann", "history", "steady", "--controller-namespace", PLATFORM]).await.unwrap();
 }

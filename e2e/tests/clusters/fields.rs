@@ -24,6 +24,8 @@ type Kind = (&'static str, &'static str, &'static str);
 
 pub(crate) const APPLICATIONS: Kind = ("argoproj.io/v1alpha1", "Application", "applications");
 pub(crate) const KUSTOMIZATIONS: Kind = ("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "kustomizations");
+const CRON_JOBS: Kind = ("batch/v1", "CronJob", "cronjobs");
+const ARGO_ROLLOUTS: Kind = ("argoproj.io/v1alpha1", "Rollout", "rollouts");
 const CLONE_SETS: Kind = ("apps.kruise.io/v1alpha1", "CloneSet", "clonesets");
 
 /// Returns a minimal schemaless CRD. Lists are atomic, as in the real `OpenKruise` CRD.
@@ -121,11 +123,17 @@ fn rule_14_custom_resource_fields_roll_out_and_back() {
     shared::TWO.run(async |playground| {
         for (member, tag) in [(CANARY, "v1"), (WEST, "v0")] {
             let kubectl = member_kubectl(playground, member);
-            install_crds(&kubectl, &[APPLICATIONS, CLONE_SETS, KUSTOMIZATIONS]).await;
+            install_crds(&kubectl, &[APPLICATIONS, CLONE_SETS, ARGO_ROLLOUTS, KUSTOMIZATIONS]).await;
             let both = json!({"apiVersion": "v1", "kind": "List", "items": [application(tag), clone_set()]});
             kubectl.apply_server_side(&both.to_string()).await.unwrap();
         }
-        application_is_health_checked_and_rolled_back(playground).await;
+        tokio::join!(
+            application_is_health_checked_and_rolled_back(playground),
+            // The agents' chart does not list CronJobs in `manifests`.
+            images_roll_out_and_back(playground, CRON_JOBS),
+            images_roll_out_and_back(playground, ARGO_ROLLOUTS),
+            images_roll_out_and_back(playground, CLONE_SETS),
+        );
         atomic_list_keeps_other_elements(playground).await;
     });
 }
@@ -186,6 +194,45 @@ async fn rollout_continues_once_flux_ignores_field(playground: &Playground) {
     }
     wait_for_phase(playground, "git", Phase::Succeeded).await;
     assert_eq!(revisions(playground).await, ["v3", "v3"]);
+}
+
+/// Sets the images of a container and an init container, and leaves everything else as it was.
+async fn images_roll_out_and_back(playground: &Playground, kind: Kind) {
+    let (api_version, kind_name, name) = kind;
+    let container = |name: &str| json!({"name": name, "image": format!("{name}:v1"), "args": [name]});
+    let pod = json!({"restartPolicy": "Never", "containers": [container("proxy"), container("app")],
+                     "initContainers": [container("setup")]});
+    let (mut spec, mut path) = (json!({"template": {"spec": pod}}), "spec.template.spec");
+    if kind == CRON_JOBS {
+        spec = json!({"schedule": "0 3 29 2 *", "jobTemplate": {"spec": spec}});
+        path = "spec.jobTemplate.spec.template.spec";
+    }
+    let metadata = json!({"namespace": "shop", "name": name});
+    let object = json!({"apiVersion": api_version, "kind": kind_name, "metadata": metadata, "spec": spec});
+    for member in [CANARY, WEST] {
+        member_kubectl(playground, member).apply_server_side(&object.to_string()).await.unwrap();
+    }
+    let before = json!(specs(playground, kind, name).await).to_string();
+    let expected = before.replace("app:v1", "app:v2").replace("setup:v1", "setup:v2");
+    let target = format!("apiVersion: {api_version}, kind: {kind_name}");
+    let check = format!("healthCheckExprs: [{{{target}, current: \"{path}.initContainers[0].image != 'bad'\"}}]");
+    let with_change =
+        |change: &str| rollout(name, &format!("{target}, namespace: shop, name: {name}, {change}"), &check);
+
+    apply(playground, &with_change("images: {typo: 'app:v2'}")).await;
+    let message = wait_for_reason(playground, name, "WorkloadMissing").await.waiting_on.unwrap().message;
+    assert!(message.contains("its containers are proxy, app, setup"), "{message}");
+    apply(playground, &with_change("images: {app: 'app:v2', setup: 'setup:v2'}")).await;
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+    assert_eq!(json!(specs(playground, kind, name).await).to_string(), expected);
+    apply(playground, &with_change("images: {app: 'app:v3', setup: bad}").replace("Seconds: 60", "Seconds: 10")).await;
+    wait_for_phase(playground, name, Phase::RolledBack).await;
+    assert_eq!(json!(specs(playground, kind, name).await).to_string(), expected);
+    if kind == CRON_JOBS {
+        apply(playground, &with_change("set: [{path: spec.suspend, value: true}]")).await;
+        let message = wait_for_reason(playground, name, "Rejected").await.waiting_on.unwrap().message;
+        assert!(message.contains("add cronjobs of batch to manifests.namespaced"), "{message}");
+    }
 }
 
 async fn atomic_list_keeps_other_elements(playground: &Playground) {

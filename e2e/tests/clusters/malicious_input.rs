@@ -54,7 +54,7 @@ fn bad_input_from_one_user_or_member_affects_no_others() {
             playground.start_part(&id).await.unwrap();
         }
         let before = epoch(playground).await;
-        let [east, west] = [EAST, WEST].map(|name| MemberClient::new(playground, name));
+        let (east, west) = (MemberClient::new(playground, EAST).await, MemberClient::new(playground, WEST).await);
         assert_eq!(east.send_report("made-up", "made-up", i64::MAX).await, StatusCode::UNPROCESSABLE_ENTITY);
         assert_eq!(east.send_report("made-up", "made-up", future_epoch()).await, StatusCode::NO_CONTENT);
         apply(playground, &checkout(1)).await;
@@ -169,17 +169,24 @@ fn future_epoch() -> i64 {
 /// A client that holds a member's certificate.
 struct MemberClient {
     name: String,
+    binding: String,
     http_client: Client,
     /// Base URL of a controller's agent listener.
     controller_url: String,
 }
 
 impl MemberClient {
-    fn new(playground: &Playground, name: &str) -> Self {
+    async fn new(playground: &Playground, name: &str) -> Self {
+        let binding = crate::common::binding_of(playground, name).await;
         let ca = playground.ca();
         let http_client = ca.client(&ca.issue(MEMBER_ORGANIZATION, name).unwrap()).unwrap();
         let (id, _) = playground.controllers().swap_remove(0);
-        Self { name: name.to_owned(), http_client, controller_url: playground.agents_url(&id).unwrap().to_owned() }
+        Self {
+            name: name.to_owned(),
+            binding,
+            http_client,
+            controller_url: playground.agents_url(&id).unwrap().to_owned(),
+        }
     }
 
     /// Sends a report about a rollout with a fence of the given epoch.
@@ -191,6 +198,7 @@ impl MemberClient {
             Reports { reports: vec![Report { member, rollout, rollout_uid, run: 1, on_behalf_of: None, status }] };
         self.http_client
             .post(format!("{}/v1/reports", self.controller_url))
+            .header(crds::BINDING_HEADER, &self.binding)
             .json(&reports)
             .send()
             .await

@@ -126,7 +126,7 @@ async fn agent_cannot_be_installed_next_to_the_controller(playground: &Playgroun
     kubectl.ok(&["-n", HUB_AGENT_NAMESPACE, "get", "secret", crds::ENROLLMENT_SECRET]).await.unwrap();
 
     let helm = Command::new(assets.path(Tool::Helm))
-        .args(["template", "agent", "--dry-run=server", "--kubeconfig", kubeconfig])
+        .args(["template", "agent", "--namespace=rollout-system", "--dry-run=server", "--kubeconfig", kubeconfig])
         .arg(e2e::repository().join("deploy/charts/rollout-member"))
         .output();
     let stderr = String::from_utf8(helm.await.unwrap().stderr).unwrap();

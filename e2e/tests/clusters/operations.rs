@@ -206,7 +206,8 @@ async fn volumes_are_expanded_without_a_restart(shell: &Shell) {
 async fn uninstall_job_is_harmless_while_the_controller_exists(shell: &Shell) {
     shell
         .run(
-            "helm template rollout-hub $CHART --set uninstall.hook=Always -s templates/uninstall.yaml | kubectl apply -f -
+            "helm template rollout-hub $CHART -n rollout-system --set uninstall.hook=Always -s templates/uninstall.yaml |
+                kubectl apply -f -
             kubectl -n rollout-system wait --for=condition=complete job/global-controller-uninstall --timeout=2m",
         )
         .await;

@@ -46,11 +46,14 @@ impl Fleet {
     fn new(members: usize) -> Self {
         let object: ClusterScopeRollout = serde_json::from_str(SPEC).expect("the rollout parses");
         let facts = MemberInfo {
+            binding: crds::Binding::default(),
+            mismatch: None,
             labels: [("env".to_owned(), "prod".to_owned())].into(),
             reachable: Reachability::Reachable,
             cordoned: false,
             uploaded: true,
             api_level: crds::AGENT_API_LEVEL,
+            problem: None,
         };
         let inputs = Inputs {
             now: 1_767_225_600_000,

@@ -17,6 +17,7 @@ pub(crate) mod request;
 pub(crate) mod schedule;
 pub(crate) mod series;
 pub(crate) mod verdict;
+pub(crate) mod warnings;
 
 use crds::GateMode;
 
@@ -24,8 +25,7 @@ use crate::model::claims::targets;
 use crate::{Address, Clock, Gate, GateId, GateSettings, Millis, Rollout, RolloutState, Run, Stage};
 
 pub(crate) use control_group::MAX_COMPARED;
-pub(crate) use preflight::ActivePreflight;
-pub(crate) use series::format_no_requests;
+pub(crate) use preflight::{Finding, Preflight};
 pub(crate) use verdict::GateEvaluation;
 
 /// The message for a rollout that has no `analysis` and whose objects serve no requests.
@@ -137,7 +137,7 @@ pub(crate) fn missing_source(rollout: &Rollout, settings: &GateSettings) -> Opti
 impl RolloutState {
     /// Returns whether metrics are currently being measured, by a gate or its preflight.
     pub fn is_measured(&self) -> bool {
-        let measures = |run: &Run| ActiveGate::is_any_active(run) || ActivePreflight::of(run).is_some();
+        let measures = |run: &Run| ActiveGate::is_any_active(run) || preflight::has_candidates(self);
         !self.header.deleting && self.run().is_some_and(measures)
     }
 }

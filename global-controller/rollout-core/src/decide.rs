@@ -44,9 +44,11 @@ mod failures;
 mod finish;
 mod gate;
 mod history;
+mod inherit;
 mod membership;
 mod observe;
 mod recover;
+mod revert;
 mod rollback;
 mod skip;
 pub(crate) mod sync_spec;
@@ -72,6 +74,12 @@ pub(crate) use sync_spec::new_run;
 /// and `has_more` set to false. If `has_more` is true, this holds for the last decision of the sequence.
 pub fn decide(state: &RolloutState, inputs: &Inputs) -> Decision {
     Decider::default().decide(state, inputs, InputChanges::All)
+}
+
+/// Returns whether the rollout would restore the accepted revision on `members` instead of following its steps.
+pub(crate) fn would_restore(state: &RolloutState, rollout: &Rollout, members: &[String], inputs: &Inputs) -> bool {
+    let draft = Draft::new(state, inputs);
+    rollout.payload.iter().any(|payload| revert::restoring_campaign(&draft, rollout, payload, members).is_some())
 }
 
 /// The inputs that changed since the previous decision.
@@ -165,6 +173,7 @@ fn affected_member(command: &Command) -> Option<&String> {
         Command::Assign { member, .. } | Command::Forget { member } | Command::DeleteUpload { member } => Some(member),
         Command::Claim { .. }
         | Command::Release { .. }
+        | Command::SetRetained { .. }
         | Command::AcceptHub
         | Command::EmitEvent { .. }
         | Command::ReleaseFinalizer => None,
@@ -175,6 +184,9 @@ fn affected_member(command: &Command) -> Option<&String> {
 ///
 /// `cached_selection` is the previous decision's selection. It is set only if nothing but agent reports changed.
 fn run_phases(draft: &mut Draft<'_>, cached_selection: Option<MemberSelection>) -> Option<MemberSelection> {
+    if membership::forget_rebound_members(draft) {
+        return None;
+    }
     if draft.inputs.hub.restored.is_some() {
         hold_for_restored_hub(draft);
         return None;
@@ -259,6 +271,7 @@ fn handle_failures_only(draft: &mut Draft<'_>) {
 fn run_full_decision(draft: &mut Draft<'_>, rollout: &Rollout) -> Option<MemberSelection> {
     let selection = select_members(rollout, &draft.inputs.members);
     let claimed = sync_spec::sync_latest_run(draft, rollout, &selection);
+    inherit::inherit_previous_states(draft, CampaignKind::Latest);
     advance_latest(draft, rollout, &selection);
     advance_catch_up(draft, rollout, &claimed.members);
     let has_leavers = membership::withdraw_leavers(draft, &selection, &claimed.contested);
@@ -288,6 +301,9 @@ fn write_assignments(draft: &mut Draft<'_>, rollout: &Rollout) {
 /// Runs the phases of the catch-up. `claimed` are the selected members on which the rollout holds its claims.
 fn advance_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]) {
     let is_active = sync_spec::sync_catch_up(draft, rollout, claimed);
+    if is_active {
+        inherit::inherit_previous_states(draft, CampaignKind::CatchUp);
+    }
     observe::update_members(draft, CampaignKind::CatchUp);
     failures::handle_failures(draft, CampaignKind::CatchUp);
     if is_active {

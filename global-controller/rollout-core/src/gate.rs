@@ -7,6 +7,8 @@ pub(crate) mod alerts;
 pub(crate) mod comparison;
 pub(crate) mod condition;
 pub(crate) mod measure;
+pub(crate) mod ranges;
+mod reads;
 pub(crate) mod sample;
 pub(crate) mod sequential;
 mod serde_text;
@@ -15,7 +17,7 @@ mod wilson;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Confidence, GateMode, MeasuredFrom, OnNoData, Percentage};
+use crds::{Confidence, GateMode, MeasuredFrom, OnNoData, Percentage, QueryLanguage};
 use serde::{Deserialize, Serialize};
 
 use crate::{Address, AlertRule, Condition, Origin, Template};
@@ -40,6 +42,9 @@ pub struct GateSettings {
     /// The namespaces for which each source may be used, by source name. A source without an entry is unrestricted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub namespaces: BTreeMap<String, BTreeSet<String>>,
+    /// The query language of each source, by source name. A source without an entry uses PromQL.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub query_languages: BTreeMap<String, QueryLanguage>,
     /// The origins of the servers that rollouts may specify by address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<Origin>,
@@ -86,6 +91,17 @@ impl Default for DefaultRate {
 }
 
 impl GateSettings {
+    /// Returns whether the queries of an analysis are PromQL, according to the analysis or else to its source.
+    pub fn is_promql(&self, analysis: &Analysis) -> bool {
+        let source = analysis.source.as_ref().or(self.sources.first()).filter(|_| analysis.needs_source());
+        self.is_promql_source(analysis.query_language, source.map_or("", String::as_str))
+    }
+
+    /// Returns whether queries to `source` are PromQL. The rollout's `declared` language takes precedence.
+    pub(crate) fn is_promql_source(&self, declared: Option<QueryLanguage>, source: &str) -> bool {
+        declared.or_else(|| self.query_languages.get(source).copied()).unwrap_or_default() == QueryLanguage::PromQl
+    }
+
     /// Returns the defaults for a new run, or `None` if the run needs a source and none is configured.
     pub(crate) fn defaults(&self, analysis: Option<&Analysis>) -> Option<GateDefaults> {
         let needs_source = analysis.is_none_or(Analysis::needs_source);
@@ -117,6 +133,9 @@ pub struct Analysis {
     /// Which side queries Prometheus: the hub or the members' agents.
     #[serde(default, skip_serializing_if = "MeasuredFrom::is_hub")]
     pub from: MeasuredFrom,
+    /// The language of the queries. `None` uses that of the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query_language: Option<QueryLanguage>,
     /// Overrides for the default success rate rule, or `None` if the spec does not set `successRate`.
     pub success_rate: Option<RateRule>,
     /// The maximum allowed drop of the success rate relative to the control group, or `None` for no comparison.
@@ -130,6 +149,18 @@ pub struct Analysis {
 }
 
 impl Analysis {
+    /// Returns the rollout's own queries, each with the path of its field.
+    pub fn queries(&self) -> Vec<(String, &Template)> {
+        let rate = self.success_rate.iter().filter_map(|rate| rate.queries.as_ref());
+        let rate = rate.flat_map(|(good, total)| [("good", good), ("total", total)]);
+        let rate = rate.map(|(name, query)| (format!("spec.analysis.successRate.{name}"), query));
+        let metrics = self.metrics.iter().enumerate().filter_map(|(index, metric)| match &metric.rule {
+            Rule::Values { query, .. } => Some((format!("spec.analysis.metrics[{index}].query"), query)),
+            Rule::SuccessRate { .. } | Rule::Drop { .. } => None,
+        });
+        rate.chain(metrics).collect()
+    }
+
     /// Returns whether the analysis checks only alerts and so needs no metric source.
     pub(crate) fn checks_only_alerts(&self) -> bool {
         self.alerts.is_some() && self.success_rate.is_none() && self.metrics.is_empty()
@@ -196,6 +227,9 @@ pub struct Gate {
     /// Which side queries Prometheus: the hub or the members' agents.
     #[serde(default, skip_serializing_if = "MeasuredFrom::is_hub")]
     pub from: MeasuredFrom,
+    /// The language that the rollout declares for the queries. `None` uses that of the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query_language: Option<QueryLanguage>,
     /// The metrics to measure. Empty if the gate checks only alerts.
     pub metrics: Vec<Metric>,
     /// The alerts that fail the gate.
@@ -256,6 +290,11 @@ pub enum Rule {
 }
 
 impl Rule {
+    /// Returns whether the rule compares the updated members with the control group.
+    pub(crate) fn is_comparison(&self) -> bool {
+        matches!(self, Self::Drop { .. })
+    }
+
     /// Returns all query templates of the rule.
     pub(crate) fn templates(&self) -> Vec<&Template> {
         match self {
@@ -301,7 +340,8 @@ impl Gate {
         }
         if let Some(analysis) = analysis.filter(|analysis| analysis.checks_only_alerts()) {
             let (source, from, metrics) = (String::new(), MeasuredFrom::Hub, Vec::new());
-            return Some(Self { source, from, metrics, alerts: analysis.alerts.clone(), schedule: analysis.schedule });
+            let (alerts, schedule) = (analysis.alerts.clone(), analysis.schedule);
+            return Some(Self { source, from, query_language: None, metrics, alerts, schedule });
         }
         defaults.map(|defaults| Self::with_metrics(analysis, defaults))
     }
@@ -322,7 +362,8 @@ impl Gate {
         let Some(analysis) = analysis else {
             let schedule = AnalysisSchedule::default();
             let (source, from) = (defaults.source.clone(), MeasuredFrom::Hub);
-            return Self { source, from, metrics: vec![success_rate_metric(None)], alerts: None, schedule };
+            let metrics = vec![success_rate_metric(None)];
+            return Self { source, from, query_language: None, metrics, alerts: None, schedule };
         };
         let has_comparison = analysis.max_drop.is_some();
         let wants_rate = analysis.success_rate.is_some() || analysis.metrics.is_empty() || has_comparison;
@@ -336,6 +377,7 @@ impl Gate {
         Self {
             source: if analysis.from.is_hub() { source } else { String::new() },
             from: analysis.from,
+            query_language: analysis.query_language,
             metrics: success_rate.into_iter().chain(comparison).chain(analysis.metrics.iter().cloned()).collect(),
             alerts: analysis.alerts.clone(),
             schedule: analysis.schedule,

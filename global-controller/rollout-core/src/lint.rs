@@ -165,7 +165,7 @@ fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
     if is_wave_complete && !state.header.deleting {
         lint_left_behind(state, run, violations);
     }
-    let has_failed = run.is_failed_or_aborted() && !run.awaits_rerun();
+    let has_failed = run.is_failed_or_aborted() && !run.awaits_rerun() && !run.failure.reverted;
     require(has_failed == state.header.quarantine.contains(&run.revision), violations, || {
         "a revision must be quarantined if and only if its run failed and is not being retried".to_owned()
     });
@@ -339,7 +339,9 @@ fn lint_members<'a>(
             require(spec.revision == run.revision, violations, || {
                 format!("{name} is assigned a revision other than the run's")
             });
-            require(spec.previous == record.previous, violations, || {
+            // An outdated inherited state is replaced by reissuing the rollback.
+            let is_replaced = !assigned && spec.inherited.is_some() && record.inherited.is_none();
+            require(is_replaced || spec.previous == record.previous, violations, || {
                 format!("{name}: the assignment and the record have different previous states")
             });
         }

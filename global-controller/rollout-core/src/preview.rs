@@ -1,7 +1,9 @@
 //! Previews a rollout against the current fleet without changing anything.
 
 pub(crate) mod backtest;
+mod preflight;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::{
@@ -11,7 +13,7 @@ use crds::{
 
 use crate::analysis::{NO_REQUESTS_MESSAGE, missing_source};
 use crate::common::format;
-use crate::decide::new_run;
+use crate::decide::{new_run, would_restore};
 use crate::model::manifests::patch_for;
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::waves::{current_weight, raise_limits, wave_end};
@@ -20,9 +22,13 @@ use crate::{
 };
 
 pub use backtest::{BacktestOutcome, GateBacktest};
+pub use preflight::PlanPreflight;
 
 /// The run number used in a preview, where no other run exists.
 const RUN: i64 = 1;
+
+/// The note that replaces the steps when the spec returns to the accepted revision.
+const REVERT_NOTE: &str = "this is the accepted revision: clusters that a later run updated roll back at once, without steps, gates or approvals, and clusters that never ran it then catch up";
 
 /// Returns the plan that a rollout would follow if it started now. Only the parts of `state` that outlive a run are
 /// used.
@@ -35,16 +41,22 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         waiting_on: reason_blocking_start(state, rollout, inputs),
         ..PlanResponse::default()
     };
+    plan.notes.extend(rollout.describe_excluded_hooks(usize::MAX));
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
-    let waves = plan_waves(rollout, payload, &members, inputs);
     plan.delivers = planned_content(payload, &members, inputs);
+    if would_restore(state, rollout, &members, inputs) {
+        plan.notes.push(REVERT_NOTE.to_owned());
+        return plan;
+    }
+    let waves = plan_waves(rollout, payload, &members, inputs);
     for wave in &waves {
         let step = wave.planned_step(&members, inputs);
         plan.min_duration_seconds += i64::from(step.pause_seconds) + i64::from(step.soak_seconds);
         plan.steps.push(step);
     }
-    plan.notes = plan_notes(rollout, &members, &waves, inputs);
+    plan.notes.extend(plan_notes(rollout, &members, &waves, inputs));
     plan.notes.extend(unmatched_overrides(payload, &members, inputs));
+    plan.warnings.extend(unlabeled_for_overrides(payload, &members, inputs));
     plan
 }
 
@@ -142,6 +154,21 @@ fn unmatched_overrides(payload: &Payload, members: &[String], inputs: &Inputs) -
     overrides.map(|(index, _)| format!("spec.overrides[{index}] matches no cluster of the rollout")).collect()
 }
 
+/// Returns a warning for each label that an override selects by and that some members lack.
+fn unlabeled_for_overrides(payload: &Payload, members: &[String], inputs: &Inputs) -> Vec<String> {
+    let selectors = payload.content.overrides.iter().map(|entry| &entry.cluster_selector);
+    let keys = selectors.flat_map(|selector| {
+        let by_value = selector.match_expressions.iter().filter(|requirement| !requirement.values.is_empty());
+        selector.match_labels.keys().chain(by_value.map(|requirement| &requirement.key))
+    });
+    let warn = |key: &String| {
+        let unlabeled: Vec<&String> = members.iter().filter(|name| !inputs.labels_of(name).contains_key(key)).collect();
+        let names = format::named_clusters(&unlabeled);
+        (!unlabeled.is_empty()).then(|| format!("spec.overrides selects by label {key}, which is not set on {names}"))
+    };
+    keys.filter(|key| *key != crds::MEMBER_LABEL).collect::<BTreeSet<_>>().into_iter().filter_map(warn).collect()
+}
+
 /// Returns the reason the rollout could not start, as the status would show it.
 fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOnStatus> {
     let mut empty_state = RolloutState::new(&rollout.name, &rollout.uid);
@@ -149,7 +176,7 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
     empty_state.header.runs_started = state.header.runs_started;
     let desired = DesiredState::Present { rollout: Arc::clone(rollout) };
     let waiting = waiting_on(&empty_state, &Inputs { desired, ..inputs.clone() });
-    waiting.filter(|waiting| *waiting != WaitingOn::Decision).map(|waiting| waiting.status(&state.header.name))
+    waiting.filter(|waiting| *waiting != WaitingOn::Decision).map(|waiting| waiting.status(&state.header.name, inputs))
 }
 
 impl Wave {
@@ -282,5 +309,8 @@ fn unavailable_member_notes(members: &[String], waves: &[Wave], inputs: &Inputs)
             "currently unreachable: {names}; maxUnreachable allows {allowed} in the last step{hold_suffix}"
         ));
     }
+    let blocked =
+        others.iter().filter_map(|name| Some(format!("cluster {name} is blocked: {}", inputs.problem(name)?)));
+    notes.extend(blocked.take(format::MAX_PROBLEMS));
     notes
 }

@@ -86,6 +86,7 @@ pub(crate) fn adopt_state(state: &RolloutState, recovery: &Recovery, inputs: &In
             None => sources.recover_campaign(run),
         });
         if let Some(latest) = next.latest.as_mut() {
+            recover_revert(&next.header, &mut latest.run, &recovery.status);
             record_outcome(&mut next.header, &latest.run);
             latest.wave_end = started_count(latest);
             resolve_limits(&mut latest.run, latest.wave_end);
@@ -121,9 +122,23 @@ fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
     header.quarantine.drain(..surplus);
 }
 
+/// Recognizes the two runs of a revert (rule 52), which the status does not mark.
+///
+/// Only a revert rolls back a revision that is not quarantined. A run of the accepted revision at full weight and
+/// without a pending approval is taken as restoring, so that an abort or a failure cannot quarantine that revision.
+fn recover_revert(header: &Header, run: &mut Run, status: &ClusterScopeRolloutStatus) {
+    run.failure.reverted = run.stage == Stage::RollingBack && !header.quarantine.contains(&run.revision);
+    let is_last_wave = status.run == run.number
+        && status.weight == i32::from(Weight::FULL.percent())
+        && status.pending_approvals.is_empty();
+    if run.is_progressing() && is_last_wave && header.accepted_revision.as_ref() == Some(&run.revision) {
+        (run.restoring, run.step) = (true, run.strategy.steps.len());
+    }
+}
+
 /// Quarantines the revision of a failed run, and marks a run that succeeded or was rolled back as settled.
 fn record_outcome(header: &mut Header, run: &Run) {
-    if run.is_failed_or_aborted() && !header.quarantine.contains(&run.revision) {
+    if run.is_failed_or_aborted() && !run.failure.reverted && !header.quarantine.contains(&run.revision) {
         header.quarantine.push(run.revision.clone());
     }
     if matches!(run.stage, Stage::Succeeded | Stage::RolledBack) {
@@ -138,7 +153,7 @@ fn phase_is_terminal(status: &ClusterScopeRolloutStatus) -> bool {
 /// Returns the number of members in started waves: those the current step covers or those with an assignment, whichever
 /// is more.
 fn started_count(latest: &Campaign) -> usize {
-    if latest.run.is_progressing() {
+    if latest.run.is_progressing() && !latest.run.restoring {
         wave_end(current_weight(&latest.run), latest.members.len(), latest.wave_end)
     } else {
         latest.wave_end

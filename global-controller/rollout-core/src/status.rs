@@ -6,14 +6,18 @@ mod conditions;
 pub(crate) mod view;
 pub(crate) mod waiting;
 
+use std::collections::BTreeSet;
+
 use crds::{
     ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, Phase, Verdict, micro_time_from_millis, time_from_millis,
 };
 
+use crate::analysis::warnings::gate_warnings;
 use crate::analysis::{ActiveGate, GateEvaluation, NO_REQUESTS_MESSAGE};
 use crate::common::format;
 use crate::planning::waves::current_weight;
 use crate::progress::reports::member_problem;
+use crate::progress::rollback::members_without_known_good;
 use crate::status::view::RolloutView;
 use crate::status::waiting::{catch_up_hold, select};
 use crate::{
@@ -125,7 +129,7 @@ impl StatusView<'_> {
             accepted_revision: self.state().header.accepted_revision.clone(),
             quarantined_revisions: self.state().header.quarantine.clone(),
             settled_run: self.state().header.settled_run,
-            waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name())),
+            waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name(), self.inputs())),
             gate: self.gate_status(),
             started_at: run.map(|run| time_from_millis(run.started_at)),
             finished_at: run.and_then(|run| run.finished_at).map(time_from_millis),
@@ -152,11 +156,11 @@ impl StatusView<'_> {
             (_, Some(Stage::RolledBack)) => Phase::RolledBack,
             (_, Some(Stage::Failed | Stage::Halted)) => Phase::Failed,
             // The run has finished but is waiting for a catch-up, or for members to acknowledge a deletion.
-            (_, Some(Stage::Succeeded)) => Phase::Succeeded,
+            (_, Some(Stage::Succeeded)) if !self.current_run().is_some_and(|run| run.restoring) => Phase::Succeeded,
             (WaitingOn::Paused { .. }, _) => Phase::Paused,
             (waiting, _) if waiting.is_hold() || matches!(waiting, WaitingOn::Approval { .. }) => Phase::Holding,
             (_, Some(Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_))) => Phase::Verifying,
-            (_, Some(Stage::Updating | Stage::Finishing | Stage::RollingBack)) => Phase::Progressing,
+            (_, Some(Stage::Updating | Stage::Finishing | Stage::RollingBack | Stage::Succeeded)) => Phase::Progressing,
         }
     }
 
@@ -190,16 +194,25 @@ impl StatusView<'_> {
         let (assigned, updating) = (count_stages(MemberStage::is_assigned), count_stages(MemberStage::is_updating));
         let (failed_members, rolling_back) =
             (count_stages(MemberStage::is_rollback_assigned), count_stages(MemberStage::has_pending_rollback));
+        // A member that still runs the rejected revision has not rolled back.
+        let unchanged: BTreeSet<&String> = members_without_known_good(state, inputs).into_iter().collect();
+        let is_stuck = |name: &&String| unchanged.contains(name) && !state.stage_of(name).has_pending_rollback();
+        let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
         let deferred_assigned = deferred.iter().filter(|name| state.stage_of(name).is_assigned()).count();
         let failures = state.run().map_or(0, |run| run.failures);
+        // Such a member was healthy on a cluster that its name no longer leads to.
+        let is_displaced = |name: &&String| {
+            inputs.mismatch(name).is_some() && matches!(state.stage_of(name), MemberStage::Healthy { .. })
+        };
+        let displaced = planned.iter().filter(is_displaced).count();
         Counts {
             total: format::status_count(planned.len()),
-            assigned: format::status_count(assigned),
-            healthy: format::status_count(assigned - updating),
+            assigned: format::status_count(assigned - displaced),
+            healthy: format::status_count(assigned - updating - displaced),
             partial: format::status_count(self.partial_members().len()),
             updating: format::status_count(updating - deferred_assigned),
-            deferred: format::status_count(deferred.len()),
+            deferred: format::status_count(deferred.len() + displaced),
             rolling_back: format::status_count(rolling_back),
             rolled_back: format::status_count(failed_members - rolling_back),
             failed: format::status_count(failures),
@@ -265,6 +278,7 @@ impl StatusView<'_> {
             message: format::truncate_middle(&format::capitalize(&message), 512),
             queries: evidence.queries,
             measured_at: (evidence.at > 0).then(|| micro_time_from_millis(evidence.at)),
+            warnings: state.run().map(|run| gate_warnings(run, &inputs.samples, inputs)).unwrap_or_default(),
         })
     }
 

@@ -68,6 +68,12 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
         1,
         MAX_DEADLINE_SECONDS,
     );
+    problems.check_range(
+        "spec.rolloutStrategy.unhealthyGracePeriodSeconds",
+        strategy.unhealthy_grace_period_seconds,
+        1,
+        MAX_DEADLINE_SECONDS,
+    );
     let (history_limit, max) =
         (i64::from(spec.revision_history_limit), i64::try_from(MAX_PAST_RUNS).unwrap_or(i64::MAX));
     problems.check_range("spec.revisionHistoryLimit", history_limit, 1, max);
@@ -79,12 +85,16 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     problems.require(!has_workload_and_manifests, "spec.manifests", "and spec.workload", "are mutually exclusive");
     overrides::check_overrides(spec, manifests_size, &mut problems);
     let analysis = spec.analysis.as_ref().map(|analysis| analysis::check_analysis(analysis, &mut problems));
+    if let Some(analysis) = &analysis {
+        analysis::check_ranges(analysis, &steps, soak_seconds, &mut problems);
+    }
     problems.into_result(Rollout {
         name,
         uid,
         generation: object.metadata.generation.unwrap_or_default(),
         created_at: object.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time),
         payload: crds::Payload::from_spec(spec).map(Payload::new),
+        excluded_hooks: manifests::excluded_hooks(&spec.manifests),
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
         order: strategy.order.clone(),
@@ -93,6 +103,7 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
         max_concurrency: strategy.max_concurrency,
         failures: FailureRules {
             progress_deadline_seconds: strategy.progress_deadline_seconds,
+            unhealthy_grace_period_seconds: strategy.unhealthy_grace_period_seconds,
             min_ready_seconds: strategy.min_ready_seconds,
             max_failures: strategy.max_failures,
             tolerance: strategy.failure_tolerance,

@@ -11,9 +11,7 @@ use rollout_core::{
     GateBacktest, Measurement, MeasurementRequest, Millis, PrometheusResult, Sample, SampleKey, Samples,
 };
 
-use crate::analysis::{
-    EvalTimes, SourceQuery, Sources, lookback_violation, run_queries, source_queries, to_prometheus_result,
-};
+use crate::analysis::{EvalTimes, SourceQuery, Sources, run_queries, source_queries, to_prometheus_result};
 
 /// Maximum number of members queried per gate. Fits in one batched query and covers a large first wave.
 pub(crate) const MAX_MEMBERS: usize = 100;
@@ -81,16 +79,6 @@ impl PauseStarts {
     }
 }
 
-/// Pairs each request with the reason why it must not be sent, if any.
-async fn check_lookbacks(requests: Vec<MeasurementRequest>) -> Vec<(MeasurementRequest, Result<(), String>)> {
-    let mut checked = Vec::new();
-    for request in requests {
-        let valid = lookback_violation(&request).await.map_or(Ok(()), Err);
-        checked.push((request, valid));
-    }
-    checked
-}
-
 /// Runs the queries for all pauses, one offset at a time.
 async fn query_history(sources: &Sources, gate: &GateBacktest, starts: PauseStarts) -> GateResults {
     let mut by_time: BTreeMap<Millis, Vec<MeasurementRequest>> = BTreeMap::new();
@@ -100,14 +88,14 @@ async fn query_history(sources: &Sources, gate: &GateBacktest, starts: PauseStar
     let mut results = GateResults::new();
     for (at, requests) in by_time {
         let times = EvalTimes::Range { first: at, step: starts.step, count: starts.count };
-        let requests = check_lookbacks(requests).await;
-        let valid = requests.iter().filter(|(_, valid)| valid.is_ok());
-        let queries: Vec<SourceQuery<'_>> = valid.flat_map(|(request, _)| source_queries(request, times)).collect();
+        let valid = requests.iter().filter(|request| request.range_violation.is_none());
+        let queries: Vec<SourceQuery<'_>> = valid.flat_map(|request| source_queries(request, times)).collect();
         let mut responses = run_queries(sources, &queries).await.into_iter();
-        for (request, valid) in requests {
+        for request in requests {
             let responses = responses.by_ref().take(request.queries.len());
-            let result =
-                valid.map(|()| responses.map(|each| each.into_iter().map(to_prometheus_result).collect()).collect());
+            let results_by_query =
+                || Ok(responses.map(|each| each.into_iter().map(to_prometheus_result).collect()).collect());
+            let result = request.range_violation.map_or_else(results_by_query, Err);
             results.insert((at - starts.first, request.key), result);
         }
     }

@@ -17,6 +17,8 @@ use promql_parser::parser::{
 };
 use rollout_core::MEMBER_MARK;
 
+use crate::common::promql;
+
 /// Functions that map each input series to one output series with the same labels, independently of other series.
 /// `histogram_quantile` does so per histogram.
 const LABEL_PRESERVING_FUNCTIONS: [&str; 38] = [
@@ -78,6 +80,8 @@ impl BatchQuery {
     /// values. Returns `None` if the query must run once per member.
     pub(super) fn build(query_template: &str, values: &[&str]) -> Option<Self> {
         let values_regex = values_regex(values)?;
+        // A source's language can change during a run, so validation may not have bounded this query.
+        promql::check_syntax(query_template).ok()?;
         let (expression, fallback) = split_fallback(parser::parse(query_template).ok()?);
         let mut rewriter = Rewriter { values_regex, member_label: None };
         let (rewritten, shape) = rewriter.rewrite_expression(expression)?;

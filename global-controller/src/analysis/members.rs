@@ -57,6 +57,9 @@ async fn query_member(
         Ok(agent_results) => {
             failed_results(&format!("the agent returned {} results for {count} queries", agent_results.len()), count)
         }
+        Err(error @ (MemberQueryError::Timeout | MemberQueryError::TooManyPending)) => {
+            vec![PrometheusResult::Unavailable(error.to_string()); count]
+        }
         Err(error) => failed_results(&error.to_string(), count),
     };
     let is_success = |result: &PrometheusResult| matches!(result, PrometheusResult::Values(_));
@@ -89,6 +92,7 @@ async fn send_query(
 fn to_prometheus_result(agent_result: &QueryResult) -> PrometheusResult {
     match agent_result.parse_values() {
         Ok(values) => PrometheusResult::Values(values),
+        Err(reason) if matches!(agent_result, QueryResult::Unavailable(_)) => PrometheusResult::Unavailable(reason),
         Err(reason) => PrometheusResult::Failed(reason),
     }
 }

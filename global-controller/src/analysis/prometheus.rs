@@ -35,7 +35,7 @@ impl Source {
     pub(super) fn new(config: SourceConfig, secrets: Secrets, metrics: QueryMetrics) -> Self {
         metrics.set_circuit_open(&config.name, false);
         Self {
-            connection: Connection::new(&config.address, &config.tls, &config.headers),
+            connection: Connection::new(&config.address.to_string(), &config.tls, &config.headers),
             authorization: Authorization::new(config.credentials.clone(), secrets, CredentialPurpose::Prometheus),
             permits: Semaphore::new(config.max_concurrent),
             breaker: Mutex::new(CircuitBreaker::new(config.timeout)),

@@ -23,7 +23,6 @@ use super::{EvalTimes, MemberQueries, Sources, members};
 use crate::cache::bus::DirtySet;
 use crate::cache::{Caches, SharedMirror};
 use crate::common::metrics::Metrics;
-use crate::common::promql;
 use crate::common::{clock, keys, records};
 use crate::status::history;
 
@@ -186,14 +185,18 @@ async fn measure(
     let previous_samples = measurer.caches.mirror.read().samples(uid);
     let (mut all_samples, mut requests) = (Vec::new(), Vec::new());
     for request in due_requests {
-        match lookback_violation(&request).await {
+        match &request.range_violation {
             Some(reason) => {
-                all_samples.extend(request.record_measurement(&previous_samples, &Measurement::inconclusive(&reason)));
+                all_samples.extend(request.record_measurement(&previous_samples, &Measurement::inconclusive(reason)));
             }
             None => requests.push(request),
         }
     }
     let results = run_requests(measurer, &requests).await;
+    // A preflight expires, so a slow round must not use up its lifetime.
+    for request in requests.iter_mut().filter(|request| request.is_preflight()) {
+        request.at = clock::now_millis();
+    }
     let samples: Vec<_> = requests
         .iter()
         .zip(&results)
@@ -215,7 +218,7 @@ async fn measure(
 }
 
 /// Returns the query results of each request. A gate queries either only sources or only members.
-async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<PrometheusResult>> {
+pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<PrometheusResult>> {
     let member_requests: Option<Vec<(&str, &MeasurementRequest)>> = requests.iter().map(as_member_request).collect();
     if let Some(due_requests) = member_requests {
         return members::query_members(
@@ -229,8 +232,12 @@ async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> V
     }
     let queries: Vec<SourceQuery<'_>> =
         requests.iter().flat_map(|request| source_queries(request, EvalTimes::At(request.at))).collect();
-    let results = queries::run_queries(&measurer.sources, &queries).await;
-    let mut results = results.into_iter().flatten().map(to_prometheus_result);
+    // The preflights of all members contain the same fleet-wide queries, which are sent once.
+    let distinct: BTreeMap<&str, SourceQuery<'_>> = queries.iter().map(|one| (one.query.text.as_str(), *one)).collect();
+    let outputs = queries::run_queries(&measurer.sources, &distinct.values().copied().collect::<Vec<_>>()).await;
+    let by_text: BTreeMap<&str, QueryOutput> = distinct.into_keys().zip(outputs.into_iter().flatten()).collect();
+    let mut results =
+        queries.iter().filter_map(|one| by_text.get(one.query.text.as_str()).cloned()).map(to_prometheus_result);
     requests.iter().map(|request| results.by_ref().take(request.queries.len()).collect()).collect()
 }
 
@@ -256,24 +263,9 @@ pub(crate) fn to_prometheus_result(result: QueryOutput) -> PrometheusResult {
     match result {
         QueryOutput::Vector(series) => PrometheusResult::Values(series.into_iter().map(|(_, value)| value).collect()),
         QueryOutput::Scalar(value) => PrometheusResult::Values(vec![value]),
+        QueryOutput::Failed(failure) if failure.is_outage() => PrometheusResult::Unavailable(failure.to_string()),
         QueryOutput::Failed(failure) => PrometheusResult::Failed(failure.to_string()),
     }
-}
-
-/// Returns a message if a query's lookback would include data from before the member became healthy (rule 25).
-pub(crate) async fn lookback_violation(request: &MeasurementRequest) -> Option<String> {
-    let window = Duration::from_secs(u64::try_from(request.window_seconds).unwrap_or_default());
-    let queries: Vec<String> = request.queries.iter().map(|query| query.text.clone()).collect();
-    let longest = move || queries.iter().filter_map(|query| promql::lookback(query).ok()).max();
-    let lookback = promql::run_parser(longest).await?;
-    // {{window}} is at least one second.
-    (lookback > window.max(Duration::from_secs(1))).then(|| {
-        format!(
-            "the query looks back {}s, but the revision has only been healthy for {}s; use {{{{window}}}} or wait",
-            lookback.as_secs(),
-            window.as_secs()
-        )
-    })
 }
 
 /// Returns the operations that write new samples and delete obsolete ones. A sample that cannot be encoded indicates a

@@ -72,7 +72,9 @@ impl Sources {
                 self.metrics.remove_source(&removed);
             }
         }
-        let config = SourceConfig::from_address(address);
+        let parsed = prometheus_query::Address::parse(address, false);
+        let parsed = parsed.map_err(|error| QueryFailure::Misconfigured(format!("the address {error}")))?;
+        let config = SourceConfig::new(address, parsed);
         let source = Arc::new(Source::new(config, self.secrets.clone(), self.metrics.clone()));
         by_address.insert(address.to_owned(), Arc::clone(&source));
         Ok(source)
@@ -119,20 +121,9 @@ impl Sources {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Credentials, Headers, ServerTls};
 
     fn config(name: &str, address: &str) -> SourceConfig {
-        SourceConfig {
-            name: name.to_owned(),
-            address: address.to_owned(),
-            tls: ServerTls::default(),
-            credentials: Credentials::None,
-            headers: Headers::default(),
-            timeout: std::time::Duration::from_secs(1),
-            retries: 0,
-            max_concurrent: 1,
-            namespaces: std::collections::BTreeSet::new(),
-        }
+        SourceConfig::new(name, prometheus_query::Address::parse(address, false).unwrap())
     }
 
     #[tokio::test]

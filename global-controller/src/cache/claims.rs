@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use crds::millis_from_time;
 use rollout_core::{
-    ClaimTable, Claims, Contender, Inputs, Rollout, RolloutState, catch_up_targets, reserved_by_older, targets,
+    ClaimTable, Claims, Contender, Inputs, RetainedStates, Rollout, RolloutState, catch_up_targets, reserved_by_older,
+    targets,
 };
 use tokio::time::Instant;
 
@@ -34,14 +35,13 @@ impl Caches {
             !**started && other.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time) <= rollout.created_at
         });
         let unvalidated_since = older_unstarted.filter_map(|(other, _)| other.unvalidated_since()).max();
-        let valid_rollouts = others.iter().map(|other| other.desired().rollout().map(AsRef::as_ref));
+        let valid_rollouts = others.iter().map(|other| other.desired_with(&inputs.gates).rollout().map(AsRef::as_ref));
         let contenders: Vec<Contender<'_>> = valid_rollouts
             .zip(started)
             .filter_map(|(rollout, started)| Some(Contender { rollout: rollout?, started }))
             .collect();
-        let held = inputs.claims.held.clone();
-        let reserved = reserved_by_older(rollout, &contenders, &inputs.members, &held);
-        (Inputs { claims: Claims { held, reserved }, ..inputs }, unvalidated_since)
+        let reserved = reserved_by_older(rollout, &contenders, &inputs.members, &inputs.claims.held);
+        (Inputs { claims: Claims { reserved, ..inputs.claims }, ..inputs }, unvalidated_since)
     }
 
     /// Returns the other valid or unvalidated rollouts on the hub that share a target with this one.
@@ -64,4 +64,10 @@ pub(crate) fn held_claims(mirror: &Mirror, uid: &str, rollout: Option<&Rollout>,
     let mut targets = rollout.map(targets).unwrap_or_default();
     targets.extend(mirror.rollout(uid).map(|stored| catch_up_targets(&stored.state)).unwrap_or_default());
     mirror.claims().table(uid, &targets, hub)
+}
+
+/// Returns the previous states that deleted rollouts left on a rollout's targets.
+pub(crate) fn retained_states(mirror: &Mirror, state: &RolloutState, rollout: Option<&Rollout>) -> RetainedStates {
+    let Some(rollout) = rollout.filter(|_| !mirror.retained.is_empty()) else { return RetainedStates::default() };
+    mirror.retained.for_targets(&[targets(rollout), catch_up_targets(state)].concat())
 }

@@ -4,13 +4,15 @@
 
 use std::time::Duration;
 
-use crds::MemberCluster;
+use crds::{CONNECTED_CONDITION, ConnectionType, MAX_PROBLEM_MESSAGE_CHARS, MemberCluster};
 use kube::ResourceExt as _;
 use rollout_core::{Map, MemberInfo, Reachability};
 use tokio::time::Instant;
 
 use super::Caches;
+use crate::cache::binding::BindingState;
 use crate::cache::bus::{Bus, Subscription};
+use crate::cache::mirror::StoredMember;
 
 /// Interval of the full resync, regardless of notifications.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
@@ -28,6 +30,19 @@ impl FactsCache {
     }
 }
 
+/// Returns the reason and the message of the error that blocks a member. The remote agent's connection error comes
+/// first, because a remote agent that cannot connect does not update the stored problem.
+pub(crate) fn blocking_problem(member: &MemberCluster, stored: Option<&StoredMember>) -> Option<(String, String)> {
+    let is_agentless = member.spec.connection.connection_type == ConnectionType::Kubeconfig;
+    let mut conditions = member.status.iter().flat_map(|status| &status.conditions).filter(|_| is_agentless);
+    match conditions.find(|condition| condition.type_ == CONNECTED_CONDITION && condition.status == "False") {
+        Some(failed) => {
+            Some((failed.reason.clone(), crds::truncate_middle(&failed.message, MAX_PROBLEM_MESSAGE_CHARS)))
+        }
+        None => stored?.problem.as_ref().map(|problem| (format!("{:?}", problem.reason), problem.message.clone())),
+    }
+}
+
 impl Caches {
     /// Returns the facts of every member. While nothing changes, the same shared map is returned, which makes
     /// comparisons free.
@@ -42,7 +57,9 @@ impl Caches {
             names.extend(hub.members().map(|(name, _)| name).chain(cache.facts.keys()).cloned());
         }
         for name in names {
-            let facts = hub.member(&name).map(|member| self.facts_of(member));
+            let is_ignored =
+                matches!(BindingState::of(&self.mirror.read().bindings, &name), BindingState::Ignored { .. });
+            let facts = hub.member(&name).filter(|_| !is_ignored).map(|member| self.facts_of(member));
             if facts.as_ref() == cache.facts.get(&name) {
                 continue;
             }
@@ -65,10 +82,28 @@ impl Caches {
             let api_level = info.map_or(crds::FIRST_API_LEVEL, |info| info.api_level);
             (mirror.has_uploaded(name), mirror.is_ahead(name), api_level)
         };
+        let (binding, mismatch) = {
+            let bindings = &self.mirror.read().bindings;
+            let binding = bindings.record(name).map(|record| record.binding.clone()).unwrap_or_default();
+            (binding, BindingState::of(bindings, name).mismatch(name))
+        };
         // A member is ahead if it holds an assignment that the store never issued. Its real assignments are then
         // unknown and its reports are unusable, so treat it as unreachable and defer new assignments.
-        let reachable =
-            if is_ahead { Reachability::Unreachable } else { self.liveness.reachability(&self.mirror, name) };
-        MemberInfo { labels, reachable, cordoned: member.spec.cordoned, uploaded: uploaded && !is_ahead, api_level }
+        let reachable = if is_ahead || mismatch.is_some() {
+            Reachability::Unreachable
+        } else {
+            self.liveness.reachability(&self.mirror, name)
+        };
+        let problem = blocking_problem(member, self.mirror.read().member(name)).map(|(_, message)| message);
+        MemberInfo {
+            labels,
+            problem,
+            binding,
+            mismatch,
+            reachable,
+            cordoned: member.spec.cordoned,
+            uploaded: uploaded && !is_ahead,
+            api_level,
+        }
     }
 }

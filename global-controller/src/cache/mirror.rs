@@ -3,6 +3,7 @@
 //! "Revision" here usually means the store's write counter, not a payload revision. After store loss or a rewind,
 //! members upload the assignments that they hold, so that the leader can recover their runs.
 
+mod bindings;
 mod claims;
 mod follow;
 pub(crate) mod shared;
@@ -11,10 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use kube::api::ObjectMeta;
-use rollout_core::{Map, ReceivedAlerts, RolloutState, Samples};
+use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, Samples};
 use serde::de::DeserializeOwned;
 use store::KeyChange;
 
+pub(crate) use bindings::Bindings;
 pub(crate) use claims::ClaimIndex;
 pub(crate) use follow::{catch_up, follow};
 pub(crate) use shared::SharedMirror;
@@ -61,6 +63,8 @@ pub(crate) struct StoredMember {
     pub reachability: Option<ReachabilityRecord>,
     /// The epoch in which the member finished uploading its assignments.
     pub uploaded_epoch: Option<i64>,
+    /// The error that blocks the member's agent.
+    pub problem: Option<crds::AgentProblem>,
 }
 
 /// The in-memory copy of the store.
@@ -81,6 +85,8 @@ pub(crate) struct Mirror {
     pub hub_record: HubRecord,
     /// The store revision of the hub record, or `None` if it does not exist.
     pub hub_record_revision: Option<u64>,
+    /// The clusters that the members are bound to.
+    pub bindings: Bindings,
     /// Assignments uploaded by members, by rollout UID and member.
     uploads: BTreeMap<String, Map<RolloutAssignment>>,
     /// Rollouts by UID.
@@ -101,6 +107,8 @@ pub(crate) struct Mirror {
     /// The latest enrollment of each enrolled member.
     enrollments: BTreeMap<String, EnrollmentRecord>,
     claims: ClaimIndex,
+    /// The previous states that deleted rollouts left.
+    pub retained: RetainedStates,
     /// Samples by rollout UID.
     samples: BTreeMap<String, Samples>,
     /// The alerts received from Alertmanagers.
@@ -307,11 +315,16 @@ impl Mirror {
             Some(Key::UploadComplete { member }) => {
                 self.apply_member(member, |stored| stored.uploaded_epoch = decode_value(key, value))
             }
+            Some(Key::Problem { member }) => {
+                self.apply_member(member, |stored| stored.problem = decode_value(key, value))
+            }
             Some(Key::Ahead { member }) => {
                 set_or_remove(&mut self.members_ahead, member, value.and_then(|value| decode(key, value)));
                 // One more member that is ahead may confirm a store rewind.
                 vec![Notification::Everything]
             }
+            Some(Key::Binding { member }) => self.bindings.set_record(member, decode_value(key, value)),
+            Some(Key::Sighting { member }) => self.bindings.set_sighting(member, decode_value(key, value)),
             Some(Key::Enrollment { member }) => {
                 set_or_remove(&mut self.enrollments, member, value.and_then(|value| decode(key, value)));
                 // Closes streams that use an older certificate.
@@ -324,6 +337,11 @@ impl Mirror {
                 let claim = value.and_then(|value| decode(key, value));
                 self.claims.set(member, &target, claim, revision);
                 vec![Notification::Claims { target }]
+            }
+            Some(Key::Retained { uid, member }) => {
+                self.retained.set(uid, member, decode_value(key, value));
+                // The release of the claims follows, and notifies the rollouts that may inherit the state.
+                Vec::new()
             }
             Some(Key::Sample { uid, key: series }) => {
                 let sample = value.and_then(|value| decode(key, value));

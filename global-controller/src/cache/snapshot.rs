@@ -60,7 +60,9 @@ impl Caches {
             let hub = self.hub.read();
             (hub.actions().pending(uid), hub.is_fresh(Instant::now()), hub.was_deleted(uid))
         };
-        let desired = object.map_or(DesiredState::Deleted { generation: 0 }, |object| object.desired().clone());
+        let gates = Arc::clone(&self.settings.get().gates);
+        let desired =
+            object.map_or(DesiredState::Deleted { generation: 0 }, |object| object.desired_with(&gates).clone());
         let (desired, hub_member) = self.with_hub_member(desired, uid, members);
         let replaced = object.is_none() && self.is_replaced(uid);
         let (mirror, hub_name) = (self.mirror.read(), &self.hub.hub_member_name);
@@ -87,12 +89,13 @@ impl Caches {
             reports: mirror.reports_by_rollout(uid),
             claims: Claims {
                 held: claims::held_claims(&mirror, uid, desired.rollout().map(AsRef::as_ref), hub_name),
+                retained: claims::retained_states(&mirror, &state, desired.rollout().map(AsRef::as_ref)),
                 ..Claims::default()
             },
             actions,
             samples: mirror.samples(uid),
             alerts: if state.watches_alerts() { mirror.alerts().clone() } else { ReceivedAlerts::new() },
-            gates: Arc::clone(&self.settings.get().gates),
+            gates,
             hub_fresh,
             leading_since: self.deciding_since.load(Ordering::Relaxed),
             hub: HubInfo {
@@ -165,11 +168,14 @@ impl Caches {
             // The hub is not enrolled and no other agent can manage these objects, so treat it as unreachable. If the
             // rollout is deleted too, there is no agent left to notify.
             let facts = MemberInfo {
+                binding: crds::Binding::default(),
+                mismatch: None,
                 labels: BTreeMap::new(),
                 reachable: Reachability::Unreachable,
                 cordoned: false,
                 uploaded: true,
                 api_level: crds::HUB_API_LEVEL,
+                problem: None,
             };
             let member = (!desired.is_deleted()).then_some(HubMember { name, info: facts });
             return (desired, member);

@@ -165,7 +165,7 @@ pub async fn serve(config: Config, config_path: PathBuf, shutdown: CancellationT
     // The servers have their own token and stop after the tasks, because the leadership handover uses the store's
     // routes.
     let serving = CancellationToken::new();
-    let kube_config = hub_config(&config).await?;
+    let kube_config = hub_config(&config)?;
     let dashboard_router = |access| {
         server::api::router(&context, Arc::clone(&dashboard_view), secrets.clone(), kube_config.clone(), access)
     };
@@ -235,7 +235,7 @@ async fn serve_while_ca_is_lost(
     let address = config.listen.operations;
     let listen_error = |source| Error::Listen { listener: "operations", address, source };
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
-    let metrics_auth = if config.operations_login { Some(MetricsAuth::new(hub_config(config).await?)) } else { None };
+    let metrics_auth = if config.operations_login { Some(MetricsAuth::new(hub_config(config)?)) } else { None };
     let routes = server::operations::lost_ca_router(Arc::clone(metrics), metrics_auth);
     // Open connections must close too, or they would keep reporting that the replica is not ready.
     let stop = CancellationToken::new();
@@ -391,6 +391,7 @@ fn routes(
             store.clone(),
             Arc::clone(issuer),
             hub.clone(),
+            server::agent::problems::ProblemStore::new(context),
         ));
     }
     let (hub, mirror) = (Arc::clone(&caches.hub), Arc::clone(&caches.mirror));

@@ -42,7 +42,7 @@ pub struct Arguments {
 /// Fails if a request to the hub fails, or if pods of the deleted controller are still running after two minutes.
 pub async fn run(Arguments { namespace }: Arguments) -> Result<()> {
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let kube_client = Client::try_default().await.context("failed to create a client for the hub API server")?;
+    let kube_client = kubeconfig::connect(kubeconfig::load(None, None)?).await?.build();
     if is_installed(&kube_client, &namespace).await? {
         println!("StatefulSet {namespace}/{CONTROLLER} exists; nothing was changed. To uninstall, delete it first");
         return Ok(());

@@ -16,9 +16,13 @@
 //! | `clusters/<member>/reach` | `ReachabilityRecord` |
 //! | `clusters/<member>/upload` | the epoch in which the member finished uploading its assignments |
 //! | `clusters/<member>/ahead` | `AheadRecord`: the member holds an assignment that this store never issued |
+//! | `clusters/<member>/binding` | `BindingRecord`: the cluster that the member is bound to |
+//! | `clusters/<member>/seen` | `Sighting`: the cluster that an agent of the member last reached |
+//! | `clusters/<member>/problem` | `AgentProblem`: the error that blocks the member's agent |
 //! | `enrollments/<member>` | `EnrollmentRecord`: the time and key of the member's last enrollment |
 //! | `uploads/<member>/<rollout>` | `RolloutAssignment` uploaded by the member, until it is processed |
 //! | `claims/<member>/<kind>/<namespace>/<name>` | `Claim`: the rollout that may change the object |
+//! | `retained/<uid>/<member>` | `RetainedState`: the previous state that a deleted rollout left |
 //! | `samples/<uid>/<metric>/<member>` | `Sample` of a metric |
 //! | `alerts/<fingerprint>` | an alert received from an Alertmanager, or under `lost-<time>` the record of dropped alerts |
 //! | `journal/…` | the history; `journal-files/…` and `journal-ends/…` are the store's indexes of it |
@@ -74,9 +78,13 @@ pub(crate) enum Key<'a> {
     Reachability { member: &'a str },
     UploadComplete { member: &'a str },
     Ahead { member: &'a str },
+    Problem { member: &'a str },
+    Binding { member: &'a str },
+    Sighting { member: &'a str },
     Enrollment { member: &'a str },
     UploadedAssignment { member: &'a str, rollout: &'a str },
     Claim { member: &'a str, target: Target },
+    Retained { uid: &'a str, member: &'a str },
     Sample { uid: &'a str, key: SampleKey },
     Alert { fingerprint: &'a str },
     Decision { uid: &'a str, number: u64 },
@@ -116,12 +124,16 @@ impl<'a> Key<'a> {
             ["clusters", member, "reach"] => Self::Reachability { member },
             ["clusters", member, "upload"] => Self::UploadComplete { member },
             ["clusters", member, "ahead"] => Self::Ahead { member },
+            ["clusters", member, "binding"] => Self::Binding { member },
+            ["clusters", member, "seen"] => Self::Sighting { member },
+            ["clusters", member, "problem"] => Self::Problem { member },
             ["enrollments", member] => Self::Enrollment { member },
             ["uploads", member, rollout] => Self::UploadedAssignment { member, rollout },
             ["claims", member, kind, namespace, name] => {
                 let (kind, namespace, name) = ((*kind).to_owned(), (*namespace).to_owned(), (*name).to_owned());
                 Self::Claim { member, target: Target { kind, namespace, name } }
             }
+            ["retained", uid, member] => Self::Retained { uid, member },
             ["samples", uid, metric, member] => {
                 let member = (*member != NO_MEMBER).then_some(*member);
                 Self::Sample { uid, key: SampleKey::from_encoded(metric, member) }
@@ -185,6 +197,18 @@ pub(crate) fn ahead(member: &str) -> String {
     format!("clusters/{member}/ahead")
 }
 
+pub(crate) fn binding(member: &str) -> String {
+    format!("clusters/{member}/binding")
+}
+
+pub(crate) fn sighting(member: &str) -> String {
+    format!("clusters/{member}/seen")
+}
+
+pub(crate) fn problem(member: &str) -> String {
+    format!("clusters/{member}/problem")
+}
+
 pub(crate) fn enrollment(member: &str) -> String {
     format!("enrollments/{member}")
 }
@@ -195,6 +219,10 @@ pub(crate) fn uploaded_assignment(member: &str, rollout: &str) -> String {
 
 pub(crate) fn claim(member: &str, target: &Target) -> String {
     format!("claims/{member}/{target}")
+}
+
+pub(crate) fn retained(uid: &str, member: &str) -> String {
+    format!("retained/{uid}/{member}")
 }
 
 pub(crate) fn samples_of(uid: &str) -> String {
@@ -242,6 +270,9 @@ mod tests {
             (REWIND.to_owned(), Key::Rewind),
             (upload_complete("m"), Key::UploadComplete { member: "m" }),
             (ahead("m"), Key::Ahead { member: "m" }),
+            (binding("m"), Key::Binding { member: "m" }),
+            (sighting("m"), Key::Sighting { member: "m" }),
+            (problem("m"), Key::Problem { member: "m" }),
             (enrollment("m"), Key::Enrollment { member: "m" }),
             (uploaded_assignment("m", "r"), Key::UploadedAssignment { member: "m", rollout: "r" }),
             (header("u"), Key::Header { uid: "u" }),
@@ -258,6 +289,7 @@ mod tests {
             (sample("u", &metric_key(None)), Key::Sample { uid: "u", key: metric_key(None) }),
             (sample("u", &background_key(Some("m"))), Key::Sample { uid: "u", key: background_key(Some("m")) }),
             (sample("u", &background_key(None)), Key::Sample { uid: "u", key: background_key(None) }),
+            (retained("u", "m"), Key::Retained { uid: "u", member: "m" }),
             (alert("7a"), Key::Alert { fingerprint: "7a" }),
             (decision("u", 7), Key::Decision { uid: "u", number: 7 }),
         ];

@@ -1,14 +1,13 @@
-//! Validates PromQL queries and computes their lookback.
+//! Checks the syntax of PromQL queries.
 
 use std::panic::catch_unwind;
 use std::str::Chars;
 use std::sync::LazyLock;
-use std::time::Duration;
 
-use promql_parser::parser::{self, Expr, Offset};
+use promql_parser::parser;
 use promql_parser::util::unquote_string;
 use regex::RegexBuilder;
-use rollout_core::{Problem, ProblemScope, RateRule, Rollout, Rule, Template};
+use rollout_core::{Analysis, Problem, ProblemScope, Template};
 
 use super::fair_pool::FairPool;
 
@@ -17,6 +16,8 @@ use super::fair_pool::FairPool;
 const MAX_CODE_CHARS: usize = 4096;
 /// Maximum compiled size of one regular expression. Two characters can expand to thousands of bytes.
 const MAX_REGEX_BYTES: usize = 256 * 1024;
+/// Maximum length of a quoted query, which leaves room for the advice in a status message.
+const MAX_QUOTED_CHARS: usize = 200;
 
 /// Runs a job that parses queries off the async runtime, because parsing compiles their regular expressions. A
 /// measurement round submits one job at a time, so rollouts take turns.
@@ -25,40 +26,30 @@ pub(crate) async fn run_parser<T: Send + 'static>(job: impl FnOnce() -> T + Send
     POOL.run(&[], job).await
 }
 
-/// Returns the PromQL problems of an otherwise valid rollout. The core crate does not parse PromQL.
-pub(crate) fn validate_queries(rollout: &Rollout) -> Vec<Problem> {
-    let Some(analysis) = &rollout.analysis else { return Vec::new() };
-    let metrics = analysis.metrics.iter().enumerate().filter_map(|(index, metric)| match &metric.rule {
-        Rule::Values { query, .. } => Some((format!("metrics[{index}].query"), query)),
-        Rule::SuccessRate { .. } | Rule::Drop { .. } => None,
-    });
-    let rate = match &analysis.success_rate {
-        Some(RateRule { queries: Some((good, total)), .. }) => vec![("good", good), ("total", total)],
-        _ => Vec::new(),
-    };
-    let rate = rate.into_iter().map(|(name, query)| (format!("successRate.{name}"), query));
-    rate.chain(metrics).filter_map(|(field, query)| validate_query(&format!("spec.analysis.{field}"), query)).collect()
+/// Returns the problems that an analysis has if its queries are PromQL. The core crate does not parse PromQL.
+pub(crate) fn validate_queries(analysis: &Analysis) -> Vec<Problem> {
+    analysis.queries().into_iter().filter_map(|(field, query)| validate_query(&field, query)).collect()
 }
 
 /// Returns the problem with one query, rendered for a sample member.
 pub(crate) fn validate_query(field: &str, query: &Template) -> Option<Problem> {
-    let error = lookback(&query.render_example()).err()?;
-    let message = format!("must be PromQL: {error}");
-    Some(Problem { field: field.to_owned(), value: query.as_str().to_owned(), message, scope: ProblemScope::Field })
+    let error = check_syntax(&query.render_example()).err()?;
+    let message = format!(
+        "must be PromQL: {error}; for MetricsQL or newer syntax, set queryLanguage in spec.analysis or the source"
+    );
+    let value = crds::shorten_message(query.as_str(), MAX_QUOTED_CHARS);
+    Some(Problem { field: field.to_owned(), value, message, scope: ProblemScope::Field })
 }
 
-/// Returns how far a query looks back from its evaluation time, adding up ranges, offsets and subqueries. An instant
-/// selector has no lookback. A selector with `@` has the maximum lookback. The error describes why the query is
-/// invalid.
-pub(crate) fn lookback(query: &str) -> Result<Duration, String> {
+/// Parses a query with bounded memory and stack. The error describes why the query is invalid.
+pub(crate) fn check_syntax(query: &str) -> Result<(), String> {
     let chars = count_code_chars(query);
     if chars > MAX_CODE_CHARS {
         return Err(format!("the query has {chars} characters outside of strings, maximum {MAX_CODE_CHARS}"));
     }
     // `promql_parser` panics on a number of seconds that is not a valid duration, and on a backslash before a multibyte
     // character. Every call into it must happen inside this closure.
-    let parsed =
-        catch_unwind(|| parser::parse(&without_regexes(query)?).map(|expression| expression_lookback(&expression)));
+    let parsed = catch_unwind(|| parser::parse(&without_regexes(query)?).map(drop));
     parsed.unwrap_or_else(|_| {
         Err("failed to parse the query; check for an invalid escape, or an offset or range that is not a valid duration".to_owned())
     })
@@ -152,41 +143,6 @@ fn skip_string(chars: &mut Chars<'_>, quote: char) {
     }
 }
 
-fn expression_lookback(expression: &Expr) -> Duration {
-    match expression {
-        Expr::Aggregate(aggregate) => {
-            let parameter = aggregate.param.as_ref().map_or(Duration::ZERO, |parameter| expression_lookback(parameter));
-            expression_lookback(&aggregate.expr).max(parameter)
-        }
-        Expr::Unary(unary) => expression_lookback(&unary.expr),
-        Expr::Binary(binary) => expression_lookback(&binary.lhs).max(expression_lookback(&binary.rhs)),
-        Expr::Paren(paren) => expression_lookback(&paren.expr),
-        Expr::Subquery(subquery) => {
-            let has_at_modifier = subquery.at.is_some();
-            apply_offset(
-                expression_lookback(&subquery.expr).saturating_add(subquery.range),
-                subquery.offset.as_ref(),
-                has_at_modifier,
-            )
-        }
-        Expr::VectorSelector(selector) => apply_offset(Duration::ZERO, selector.offset.as_ref(), selector.at.is_some()),
-        Expr::MatrixSelector(matrix) => apply_offset(matrix.range, matrix.vs.offset.as_ref(), matrix.vs.at.is_some()),
-        Expr::Call(call) => {
-            call.args.args.iter().map(|argument| expression_lookback(argument)).max().unwrap_or_default()
-        }
-        Expr::NumberLiteral(_) | Expr::StringLiteral(_) | Expr::Extension(_) => Duration::ZERO,
-    }
-}
-
-fn apply_offset(range: Duration, offset: Option<&Offset>, has_at_modifier: bool) -> Duration {
-    match offset {
-        _ if has_at_modifier => Duration::MAX,
-        Some(Offset::Pos(offset)) => range.saturating_add(*offset),
-        Some(Offset::Neg(offset)) => range.saturating_sub(*offset),
-        None => range,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -194,40 +150,35 @@ mod tests {
     #[test]
     fn backslash_before_multibyte_character_is_an_error() {
         for query in [r#"up{a=~"\é"}"#, r#"up{a="\é"}"#] {
-            assert!(lookback(query).is_err(), "{query}");
+            assert!(check_syntax(query).is_err(), "{query}");
         }
     }
 
     #[test]
-    fn rule_25_ranges_offsets_and_subqueries_add_up() {
-        let cases = [
-            ("up", 0),
-            ("sum(increase(http_requests_total{cluster=\"m1\",code!~\"5..\"}[90s])) or vector(0)", 90),
-            ("rate(a[5m]) / rate(b[1h])", 3600),
-            ("a offset 10m", 600),
-            ("rate(a[5m] offset 1m)", 360),
-            ("max_over_time(rate(a[1m])[10m:30s])", 660),
-            ("histogram_quantile(0.99, sum by (le) (rate(b_bucket[2m])))", 120),
-            ("-(rate(a[5m] offset -1m))", 240),
-            ("quantile(scalar(rate(q[7m])), a)", 420),
-        ];
-        for (query, seconds) in cases {
-            assert_eq!(lookback(query).unwrap(), Duration::from_secs(seconds), "{query}");
+    fn prometheus_3_syntax_is_accepted_or_names_the_setting() {
+        let problem = |query: &str| validate_query("query", &query.parse().unwrap());
+        for query in [r#"sum by ("a.b") (rate({"c.d", "e.f"="g"}[60]))"#, "limitk(1, a) # any", "mad_over_time(a[1m])"]
+        {
+            assert_eq!(problem(query), None);
         }
-        assert_eq!(lookback("rate(a[1m] @ 1609746000)").unwrap(), Duration::MAX);
+        for query in
+            ["rate(a[5m * 2])", "rate(a[1m] anchored)", "a default 0", "WITH (b = a) b", "histogram_share(1, a)"]
+        {
+            assert!(problem(query).is_none_or(|problem| problem.message.contains("set queryLanguage")), "{query}");
+        }
     }
 
     #[test]
     fn invalid_queries_are_rejected() {
         for query in ["", "sum(", "rate(a)", "a[5m", "foo(bar)", "1 +"] {
-            assert!(lookback(query).is_err(), "{query} was accepted");
+            assert!(check_syntax(query).is_err(), "{query} was accepted");
         }
     }
 
     #[test]
     fn regular_expressions_are_size_limited_and_follow_prometheus_syntax() {
         for query in ["up{a=~`\\w{190}`}", "up{a=~'\\\\w{190}', b=\"c\"}", "up{a!~\"\\\\pL{400}{b}\"}"] {
-            let error = lookback(query).unwrap_err();
+            let error = check_syntax(query).unwrap_err();
             assert!(error.contains("too large"), "{query}: {error}");
         }
         let valid = [
@@ -237,11 +188,11 @@ mod tests {
             r#"up{a=~"(prod|stage)-(eu|us)-[a-z0-9-]{1,40}"}"#,
         ];
         for query in valid {
-            assert_eq!(lookback(query), Ok(Duration::ZERO), "{query}");
+            assert_eq!(check_syntax(query), Ok(()), "{query}");
         }
-        assert!(lookback("up{a=~\"(\"}").unwrap_err().contains("is invalid"));
-        assert!(lookback("{a=~\".*\"}").is_err(), "the selector matches every series");
-        assert_eq!(lookback("{a=~\".+\"}"), Ok(Duration::ZERO));
+        assert!(check_syntax("up{a=~\"(\"}").unwrap_err().contains("is invalid"));
+        assert!(check_syntax("{a=~\".*\"}").is_err(), "the selector matches every series");
+        assert_eq!(check_syntax("{a=~\".+\"}"), Ok(()));
     }
 
     #[test]
@@ -249,11 +200,11 @@ mod tests {
         for time in ["1e30", "1e400", "inf", "nan", "99999999999999999999"] {
             for query in ["up offset T", "up offset -T", "rate(up[5m] offset T)", "up[5m:1m] offset T"] {
                 let query = query.replace('T', time);
-                assert!(lookback(&query).is_err(), "{query} was accepted");
+                assert!(check_syntax(&query).is_err(), "{query} was accepted");
             }
         }
         for query in ["rate(up[1e30])", "up[1e30:1m]", "up[5m:1e30]", "sum(up offset 1e30) / sum(up)"] {
-            assert!(lookback(query).is_err(), "{query} was accepted");
+            assert!(check_syntax(query).is_err(), "{query} was accepted");
         }
     }
 
@@ -277,7 +228,7 @@ mod tests {
             malformed_fragments.iter().flat_map(|first| malformed_fragments.iter().map(move |second| (first, second)))
         {
             for query in [format!("{first}{second}"), format!("up offset {first}"), format!("up[{first}:{second}]")] {
-                let _ = lookback(&query);
+                let _ = check_syntax(&query);
             }
         }
     }
@@ -295,8 +246,8 @@ mod tests {
             format!("{}a{}", open.repeat(levels), close.repeat(levels))
         };
         for level in [("-", ""), ("(", ")"), ("a+", ""), ("max_over_time(", "[1m:])"), ("sum(", ")"), ("", "^a")] {
-            lookback(&nested(level, MAX_CODE_CHARS)).unwrap();
-            assert!(lookback(&nested(level, 1_000_000)).is_err(), "{level:?}");
+            check_syntax(&nested(level, MAX_CODE_CHARS)).unwrap();
+            assert!(check_syntax(&nested(level, 1_000_000)).is_err(), "{level:?}");
         }
     }
 
@@ -305,6 +256,6 @@ mod tests {
         assert_eq!(count_code_chars(r#"a{b="c\"d",e='f"',g=`h`} # it's i"#), "a{b=,e=,g=} ".len());
         assert_eq!(count_code_chars("a # b\n+ c"), "a + c".len());
         let long = format!("up{{a=\"{}\"}}", "x".repeat(10_000));
-        assert_eq!(lookback(&long), Ok(Duration::ZERO));
+        assert_eq!(check_syntax(&long), Ok(()));
     }
 }

@@ -84,6 +84,32 @@ pub(crate) struct ReachabilityRecord {
     pub last_seen: Millis,
 }
 
+/// The cluster that a member is bound to (rule 53). Only the leader writes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct BindingRecord {
+    pub binding: crds::Binding,
+    pub mode: crds::BindingMode,
+    /// `metadata.uid` of the `MemberCluster` that the binding belongs to.
+    pub member_uid: String,
+    /// The member that was bound first to the cluster that this member's agent reaches. The binding then has no ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicate_of: Option<String>,
+    /// The cluster ID that the member had before an operator rebound it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_id: Option<String>,
+}
+
+/// The cluster that an agent of a member last reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Sighting {
+    #[serde(flatten)]
+    pub request: crds::BindRequest,
+    /// The time at which the record was written.
+    pub at: Millis,
+}
+
 /// A member's latest enrollment. It outlives the member, so that a used token stays used and a revoked certificate stays
 /// revoked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -281,6 +307,8 @@ pub(crate) fn format_commands(decision: &Decision) -> Vec<String> {
         }
         Command::Forget { member } => Some(format!("{member}: remove")),
         Command::DeleteUpload { member } => Some(format!("{member}: adopt")),
+        Command::SetRetained { member, state: Some(_), .. } => Some(format!("{member}: retain the previous state")),
+        Command::SetRetained { member, .. } => Some(format!("{member}: take over the retained previous state")),
         Command::AcceptHub => Some("accept the restored hub".to_owned()),
         Command::Claim { member, target, .. } => Some(format!("{member}: claim {target}")),
         Command::Release { member, target } => Some(format!("{member}: release {target}")),

@@ -214,7 +214,7 @@ alertmanagers:
             "alerts.labels: 'a-b' is not a valid label name",
             "alerts.labels: the value of 'team' must be 1 to 256 bytes long",
             "alerts.alertmanagers[0].timeoutSeconds: 0: must be 1 to 60",
-            "alerts.alertmanagers[0].tls: 'http://a' is not an https address",
+            "alerts.alertmanagers[0].tls: requires an https address",
             "alerts.alertmanagers[1].address: is used twice",
             "alerts.alertmanagers[1].secretRef: name and key must be set",
         ] {

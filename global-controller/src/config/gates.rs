@@ -3,7 +3,7 @@
 
 use std::str::FromStr;
 
-use crds::{GateMode, Percentage};
+use crds::{GateMode, Percentage, QueryLanguage};
 use rollout_core::{DefaultRate, GateSettings, Origin, Template};
 use serde::Deserialize;
 
@@ -49,17 +49,20 @@ pub(super) fn validate(section: Section, source_configs: &[SourceConfig], proble
     problems.require((1..=MAX_MIN_REQUESTS).contains(&min_requests), "gates.successRate.minRequests", || {
         format!("{min_requests}: must be 1 to {MAX_MIN_REQUESTS}")
     });
+    let language = source_configs.first().map(|source| source.query_language).unwrap_or_default();
     let success_rate = DefaultRate {
         minimum: parse_field::<Percentage>("minimum", minimum.as_deref(), problems).unwrap_or(default.minimum),
-        good: check_query("good", good.as_deref(), problems).unwrap_or(default.good),
-        total: check_query("total", total.as_deref(), problems).unwrap_or(default.total),
+        good: check_query("good", good.as_deref(), language, problems).unwrap_or(default.good),
+        total: check_query("total", total.as_deref(), language, problems).unwrap_or(default.total),
         min_requests,
     };
     let allowed_origins = check_origins(&allowed_prometheus_origins, problems);
     let sources = source_configs.iter().map(|source| source.name.clone()).collect();
     let restricted_sources = source_configs.iter().filter(|source| !source.namespaces.is_empty());
     let namespaces = restricted_sources.map(|source| (source.name.clone(), source.namespaces.clone())).collect();
-    GateSettings { when_unconfigured, sources, namespaces, allowed_origins, success_rate }
+    let dialects = source_configs.iter().filter(|source| source.query_language != QueryLanguage::PromQl);
+    let query_languages = dialects.map(|source| (source.name.clone(), source.query_language)).collect();
+    GateSettings { when_unconfigured, sources, namespaces, query_languages, allowed_origins, success_rate }
 }
 
 fn check_origins(texts: &[String], problems: &mut Problems) -> Vec<Origin> {
@@ -70,16 +73,18 @@ fn check_origins(texts: &[String], problems: &mut Problems) -> Vec<Origin> {
     let mut parse_origin = |(index, text): (usize, &String)| {
         let parsed = text.parse::<Origin>();
         problems.require(parsed.is_ok(), &format!("{field}[{index}]"), || {
-            format!("'{text}': must be a lowercase scheme, host and optional port, such as https://prometheus.example.com:9090")
+            "must be a lowercase scheme, host and optional port without credentials, path or parameters, such as \
+             https://prometheus.example.com:9090; an origin allows every path"
+                .to_owned()
         });
         parsed.ok()
     };
     texts.iter().enumerate().filter_map(&mut parse_origin).collect()
 }
 
-fn check_query(name: &str, text: Option<&str>, problems: &mut Problems) -> Option<Template> {
+fn check_query(name: &str, text: Option<&str>, language: QueryLanguage, problems: &mut Problems) -> Option<Template> {
     let query = parse_field::<Template>(name, text, problems)?;
-    let problem = promql::validate_query(name, &query);
+    let problem = promql::validate_query(name, &query).filter(|_| language == QueryLanguage::PromQl);
     problems.require(problem.is_none(), &format!("gates.successRate.{name}"), || {
         problem.map(|problem| format!("'{}' {}", problem.value, problem.message)).unwrap_or_default()
     });
@@ -105,7 +110,7 @@ mod tests {
         let section: Section = crds::yaml::from_str(text).unwrap();
         let settings = validate(
             section,
-            &[SourceConfig { name: "central".to_owned(), ..SourceConfig::from_address("http://prometheus:9090") }],
+            &[SourceConfig::new("central", prometheus_query::Address::parse("prometheus:9090", false).unwrap())],
             &mut problems,
         );
         (settings, problems.0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
@@ -142,7 +147,7 @@ mod tests {
         );
         let (_, problems) = parse_section("{allowedPrometheusOrigins: ['https://a/base', '*']}");
         for index in [0, 1] {
-            assert!(problems.contains(&format!("gates.allowedPrometheusOrigins[{index}]: '")), "{problems}");
+            assert!(problems.contains(&format!("gates.allowedPrometheusOrigins[{index}]: must be")), "{problems}");
         }
     }
 

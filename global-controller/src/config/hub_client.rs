@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kube::Client;
-use kube::client::ClientBuilder;
 
 use super::Config;
 
@@ -19,21 +18,15 @@ pub struct KubeconfigError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 /// Returns a hub client with this replica's credentials.
 pub(crate) async fn hub_client(config: &Config) -> Result<Client, KubeconfigError> {
-    let builder = ClientBuilder::try_from(hub_config(config).await?).map_err(|error| KubeconfigError(error.into()))?;
+    let builder = kubeconfig::connect(hub_config(config)?).await.map_err(|error| KubeconfigError(error.into()))?;
     Ok(builder.with_layer(&telemetry::propagation_layer()).build())
 }
 
 /// Returns the hub client configuration: address, credentials and timeouts.
-pub(crate) async fn hub_config(config: &Config) -> Result<kube::Config, KubeconfigError> {
+pub(crate) fn hub_config(config: &Config) -> Result<kube::Config, KubeconfigError> {
     let kubeconfig_error = |error: Box<dyn std::error::Error + Send + Sync>| KubeconfigError(error);
     let mut kube_config = match &config.hub.kubeconfig {
-        Some(path) => {
-            let kubeconfig =
-                kube::config::Kubeconfig::read_from(path).map_err(|error| kubeconfig_error(error.into()))?;
-            kube::Config::from_custom_kubeconfig(kubeconfig, &kube::config::KubeConfigOptions::default())
-                .await
-                .map_err(|error| kubeconfig_error(error.into()))?
-        }
+        Some(path) => kubeconfig::load(Some(path), None).map_err(|error| kubeconfig_error(error.into()))?,
         None => kube::Config::incluster().map_err(|error| kubeconfig_error(error.into()))?,
     };
     kube_config.connect_timeout = Some(HUB_CONNECT_TIMEOUT);

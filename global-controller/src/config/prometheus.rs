@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crds::{MAX_NAME_BYTES, is_dns_label};
+use crds::{MAX_NAME_BYTES, QueryLanguage, is_dns_label};
+use prometheus_query::Address;
 use serde::Deserialize;
 
 use super::Problems;
@@ -19,8 +20,10 @@ const MAX_SOURCES: usize = 32;
 pub struct SourceConfig {
     /// The name that rollouts use for the server. Must be a DNS label.
     pub name: String,
-    /// The base URL (http or https), with an optional path.
-    pub address: String,
+    /// The base URL of the query API.
+    pub address: Address,
+    /// The language of the queries, unless a rollout declares another.
+    pub query_language: QueryLanguage,
     /// TLS settings for https.
     pub tls: ServerTls,
     /// The credentials for the server.
@@ -38,11 +41,12 @@ pub struct SourceConfig {
 }
 
 impl SourceConfig {
-    /// Returns the configuration of a server that a rollout references by address. It has no credentials.
-    pub(crate) fn from_address(address: &str) -> Self {
+    /// Returns the configuration of a server with default settings and no credentials.
+    pub fn new(name: &str, address: Address) -> Self {
         Self {
-            name: address.to_owned(),
-            address: address.to_owned(),
+            name: name.to_owned(),
+            address,
+            query_language: QueryLanguage::default(),
             tls: ServerTls::default(),
             credentials: Credentials::None,
             headers: Headers::default(),
@@ -66,6 +70,8 @@ pub(crate) struct Section {
 struct SourceSection {
     name: String,
     address: String,
+    #[serde(default)]
+    query_language: QueryLanguage,
     tls: Option<TlsSection>,
     bearer_token_file: Option<PathBuf>,
     basic_auth: Option<BasicSection>,
@@ -107,13 +113,15 @@ pub(super) fn validate(section: Section, problems: &mut Problems) -> Vec<SourceC
         });
     }
     let numbered = sources.into_iter().enumerate();
-    numbered.map(|(index, source)| check_source(source, &format!("prometheus.sources[{index}]"), problems)).collect()
+    let check = |(index, source)| check_source(source, &format!("prometheus.sources[{index}]"), problems);
+    numbered.filter_map(check).collect()
 }
 
-fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> SourceConfig {
+fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> Option<SourceConfig> {
     let SourceSection {
         name,
         address,
+        query_language,
         tls,
         bearer_token_file,
         basic_auth,
@@ -128,16 +136,17 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> S
         format!("'{name}' must be a DNS label: at most {MAX_NAME_BYTES} characters from a-z, 0-9 and '-'")
     });
     let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
-    let Server { address, tls, credentials, headers } = fields.validate(path, problems);
+    let (address, Server { tls, credentials, headers, .. }) = check_server(fields, path, problems);
     check_range(timeout_seconds, 1, 60, &format!("{path}.timeoutSeconds"), problems);
     check_range(u64::from(retries), 0, 5, &format!("{path}.retries"), problems);
     check_range(max_concurrent as u64, 1, 64, &format!("{path}.maxConcurrent"), problems);
     for namespace in namespaces.iter().filter(|namespace| !is_dns_label(namespace)) {
         problems.require(false, &format!("{path}.namespaces"), || format!("'{namespace}' must be a DNS label"));
     }
-    SourceConfig {
+    Some(SourceConfig {
         name,
-        address,
+        address: address?,
+        query_language,
         tls,
         credentials,
         headers,
@@ -145,7 +154,22 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> S
         retries,
         max_concurrent,
         namespaces,
-    }
+    })
+}
+
+/// Validates the connection settings. The address may have more forms than that of other servers.
+fn check_server(fields: ServerFields, path: &str, problems: &mut Problems) -> (Option<Address>, Server) {
+    let has_credentials =
+        fields.bearer_token_file.is_some() || fields.basic_auth.is_some() || fields.secret_ref.is_some();
+    let (parsed, field) =
+        (Address::parse(&fields.address, has_credentials || fields.tls.is_some()), format!("{path}.address"));
+    let address = parsed.map_err(|error| problems.require(false, &field, || error.to_string())).ok();
+    problems.require(!(has_credentials && address.as_ref().is_some_and(Address::has_credentials)), &field, || {
+        "must not contain a user name or password if bearerTokenFile, basicAuth or secretRef is set".to_owned()
+    });
+    // The stand-in lets the other fields be checked without a second problem about the address.
+    let base_url = address.as_ref().map_or_else(|| "https://invalid".to_owned(), Address::to_string);
+    (address, ServerFields { address: base_url, ..fields }.validate(path, problems))
 }
 
 #[cfg(test)]
@@ -165,7 +189,8 @@ mod tests {
         assert_eq!(problems, "");
         let expected = SourceConfig {
             name: "central".into(),
-            address: "http://prometheus:9090/base".into(),
+            address: Address::parse("http://prometheus:9090/base", false).unwrap(),
+            query_language: QueryLanguage::PromQl,
             tls: ServerTls::default(),
             credentials: Credentials::None,
             headers: Headers::default(),
@@ -203,26 +228,27 @@ mod tests {
         let (_, problems) = parse(
             "sources:
 - {name: A, address: 'ftp://a', timeoutSeconds: 61, retries: 6, maxConcurrent: 0}
-- {name: b, address: nowhere, bearerTokenFile: /t, secretRef: {name: s, key: k}}
-- {name: b, address: 'http://a?x=1', tls: {certFile: /c}, basicAuth: {passwordFile: /p}}
-- {name: c, address: 'https://a', headers: {Authorization: x, 'a b': c, fine: \"a\\nb\"}, secretRef: {name: '', key: k}}
+- {name: b, address: 'a/api/v1/write', bearerTokenFile: /t, secretRef: {name: s, key: k}}
+- {name: b, address: 'http://me@a?x=1', tls: {certFile: /c}, basicAuth: {passwordFile: /p}}
+- {name: c, address: 'https://a', headers: {Authorization: x, 'a b': '{{cluster}}', fine: \"a\\nb\"}, secretRef: {name: '', key: k}}
 ",
         );
         for expected in [
             "prometheus.sources[0].name: 'A' must be a DNS label",
-            "prometheus.sources[0].address: the scheme is 'ftp'",
+            "prometheus.sources[0].address: must be an http or https URL",
             "prometheus.sources[0].timeoutSeconds: 61: must be 1 to 60",
             "prometheus.sources[0].retries: 6: must be 0 to 5",
             "prometheus.sources[0].maxConcurrent: 0: must be 1 to 64",
-            "prometheus.sources[1].address: must be a URL",
+            "prometheus.sources[1].address: is a remote-write",
             "prometheus.sources[1]: must set at most one of",
             "prometheus.sources[2].name: 'b' is used twice",
-            "prometheus.sources[2].address: must not have a query",
-            "prometheus.sources[2].tls: 'http://a?x=1' is not an https address",
+            "prometheus.sources[2].address: must not contain a user name",
+            "prometheus.sources[2].tls: requires an https address",
             "prometheus.sources[2].tls: certFile and keyFile must be set together",
             "prometheus.sources[2].basicAuth: must have either username",
             "prometheus.sources[3].headers: 'Authorization' cannot be set here",
             "prometheus.sources[3].headers: 'a b' is not a valid header name",
+            "prometheus.sources[3].headers: the value of 'a b' contains a placeholder",
             "prometheus.sources[3].headers: the value of 'fine'",
             "prometheus.sources[3].secretRef: name and key must be set",
         ] {
@@ -231,11 +257,10 @@ mod tests {
     }
 
     #[test]
-    fn rule_46_credentials_in_address_are_rejected_and_never_printed() {
+    fn rule_46_credentials_in_address_are_never_printed() {
         let (sources, problems) =
             parse("{sources: [{name: a, address: 'https://me:hunter2@a', headers: {X-Key: hunter2}}]}");
-        assert!(problems.contains("must not contain a user name or password"), "{problems}");
-        assert!(!problems.contains("hunter2"), "{problems}");
-        assert!(!format!("{:?}", sources[0].headers).contains("hunter2"));
+        assert_eq!(problems, "");
+        assert!(!format!("{:?}", sources[0]).contains("hunter2"));
     }
 }

@@ -129,8 +129,7 @@ impl ServerFields {
     pub(super) fn validate(self, path: &str, problems: &mut Problems) -> Server {
         let Self { address, tls, bearer_token_file, basic_auth, secret_ref, headers } = self;
         let https = check_address(&address, path, problems);
-        problems
-            .require(https || tls.is_none(), &format!("{path}.tls"), || format!("'{address}' is not an https address"));
+        problems.require(https || tls.is_none(), &format!("{path}.tls"), || "requires an https address".to_owned());
         check_headers(&headers, path, problems);
         Server {
             tls: check_tls(tls.unwrap_or_default(), path, problems),
@@ -223,6 +222,9 @@ fn check_headers(headers: &BTreeMap<String, String>, path: &str, problems: &mut 
         });
         problems.require(HeaderValue::try_from(value.as_str()).is_ok(), &field, || {
             format!("the value of '{name}' is not a valid header value")
+        });
+        problems.require(!value.contains("{{") && !value.contains("${"), &field, || {
+            format!("the value of '{name}' contains a placeholder, but headers are sent as written")
         });
     }
 }

@@ -198,6 +198,10 @@ impl Stream<'_> {
     }
 
     async fn send_assignment(&mut self, rollout: String, mut assignment: RolloutAssignment) -> Result<(), StreamEnd> {
+        // The leader is about to forget an assignment that was made for an earlier binding.
+        if !super::has_current_binding(&self.service.source.mirror.read(), self.member, &assignment) {
+            return Ok(());
+        }
         let is_supported =
             manifests::is_supported_by_agent(&self.service.source.mirror.read(), self.member, &assignment);
         if !is_supported {

@@ -172,7 +172,8 @@ impl Pusher {
             mirror.report(member, rollout).is_some_and(|entry| entry.status.fence >= assignment.spec.fence);
         let url = format!("{}/reconcile", endpoint.trim_end_matches('/'));
         let assignment_to_send = || assignment.clone().to_hub(&self.source.hub.hub_member_name);
-        (is_supported && !has_reported).then(|| (recipient.to_owned(), valid_from, url, assignment_to_send()))
+        (is_supported && !has_reported && super::has_current_binding(&mirror, recipient, assignment))
+            .then(|| (recipient.to_owned(), valid_from, url, assignment_to_send()))
     }
 
     /// Handles a finished request. A panic counts as a failure: the request is retried and other requests are

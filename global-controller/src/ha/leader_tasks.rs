@@ -12,6 +12,7 @@ use crate::cache::bus::Notification;
 use crate::config::remote::Secrets;
 use crate::context::Context;
 use crate::reconciler::HubEpochStore;
+use crate::reconciler::binding::Binder;
 use crate::reconciler::reachability::ReachabilityMonitor;
 use crate::reconciler::revocation::Revoker;
 use crate::status::{self, alerts};
@@ -97,6 +98,7 @@ fn spawn_leader_tasks(
     tasks.spawn(reconciler::run(Arc::clone(context), clients.epoch_store.clone(), term_fence, term.clone()));
     let hub = clients.epoch_store.clone();
     tasks.spawn(Revoker { caches: Arc::clone(caches), store: store.clone(), hub, term_fence }.run(term.clone()));
+    tasks.spawn(Binder { caches: Arc::clone(caches), store: store.clone(), term_fence }.run(term.clone()));
     let (source, changes) = (context.assignment_source(), caches.bus.subscribe());
     tasks.spawn(delivery::webhook::run(
         source,

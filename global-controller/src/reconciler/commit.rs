@@ -223,6 +223,13 @@ impl Commit<'_> {
                 Command::Release { member, target } => {
                     operations.push(Op::Delete { key: keys::claim(member, target) });
                 }
+                Command::SetRetained { uid, member, state } => {
+                    let key = keys::retained(uid, member);
+                    operations.push(match state {
+                        Some(state) => put(key, state)?,
+                        None => Op::Delete { key },
+                    });
+                }
                 Command::AcceptHub => {
                     let accepted = self.mirror.read().hub_record.accepted + 1;
                     operations.push(put(keys::HUB.to_owned(), &HubRecord { accepted, ..HubRecord::default() })?);
@@ -378,6 +385,18 @@ impl Commit<'_> {
             if !page.more || !matches!(outcome, CommitOutcome::Committed { .. }) {
                 return Ok(outcome);
             }
+        }
+    }
+}
+
+/// Deletes the previous states that no rollout has inherited in time (rule 51). The next call retries after a failure.
+pub(super) async fn delete_expired_states(store: &Store, mirror: &SharedMirror, term_fence: TermFence, now: Millis) {
+    let retained = mirror.read().retained.clone();
+    let expired: Vec<Op> =
+        retained.expired(now).map(|(uid, member)| Op::Delete { key: keys::retained(uid, member) }).collect();
+    for batch in expired.chunks(DELETE_BATCH_SIZE) {
+        if !matches!(store.txn(Some(term_fence), Vec::new(), batch.to_vec()).await, Ok(TxnOutcome::Committed { .. })) {
+            return;
         }
     }
 }

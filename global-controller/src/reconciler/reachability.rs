@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Retry delay after a failed write.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Number of store keys per member.
-const KEYS_PER_MEMBER: usize = 4;
+const KEYS_PER_MEMBER: usize = 5;
 
 /// Compares heartbeats with the members on the hub and their records in the store.
 pub(crate) struct ReachabilityMonitor {
@@ -113,8 +113,13 @@ impl ReachabilityMonitor {
             }
             let is_stored = self.mirror.read().member(name).is_some();
             self.liveness.lock().remove(name);
-            let keys: [String; KEYS_PER_MEMBER] =
-                [keys::info(name), keys::reachability(name), keys::upload_complete(name), keys::ahead(name)];
+            let keys: [String; KEYS_PER_MEMBER] = [
+                keys::info(name),
+                keys::problem(name),
+                keys::reachability(name),
+                keys::upload_complete(name),
+                keys::ahead(name),
+            ];
             let deletes = keys.map(|key| Op::Delete { key });
             return if is_stored { deletes.into() } else { Vec::new() };
         }
@@ -160,7 +165,7 @@ mod tests {
         let caches = caches(&members);
         caches.begin_term();
         members[..200].iter().for_each(|member| caches.liveness.record_local_heartbeat(member));
-        assert_eq!(write_all(&caches, &members), [97, 97, 6]);
+        assert_eq!(write_all(&caches, &members), [96, 96, 8]);
         caches.liveness.record_local_heartbeat(&members[200]);
         assert_eq!(write_all(&caches, &members), [1]);
     }

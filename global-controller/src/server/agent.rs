@@ -2,8 +2,10 @@
 
 #[cfg(test)]
 mod agent_test;
+mod binding;
 pub(crate) mod enrollment;
 pub(crate) mod ingest;
+pub(crate) mod problems;
 mod query_results;
 pub(crate) mod rate_limit;
 pub(crate) mod reports;
@@ -69,16 +71,19 @@ pub(crate) fn router(context: &Context, budgets: Arc<WriteBudgets>, peer_client:
     };
     let samples =
         SampleState { id: id.clone(), store: store.clone(), member_queries: Arc::clone(member_queries), peer_client };
+    let bindings = (ingest.clone(), Arc::clone(&caches.streams));
     Router::new()
         .route("/v1/register", post(register))
         .route("/v1/reports", post(post_reports))
         .route("/v1/uploads", post(post_upload))
         .with_state(ingest)
+        .route("/v1/bind", post(binding::bind).with_state(bindings))
         .route("/v1/heartbeats", post(post_heartbeats).with_state(heartbeats))
+        .route("/v1/problems", post(problems::post_problem).with_state(problems::ProblemStore::new(context)))
         .route("/v1/samples", post(post_samples).with_state(samples))
         .route("/v1/assignments", get(stream_assignments).with_state(context.stream_service()))
         .route("/v1/time", get(get_time))
-        .layer(Extension(MemberAuth::new(context)))
+        .layer(middleware::from_fn_with_state(MemberAuth::new(context), member::read_binding))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
 }
 
@@ -256,7 +261,7 @@ async fn stream_assignments(
         (Arc::clone(&streams.source.hub), Arc::clone(&streams.source.mirror), member.clone());
     let authorize = move || {
         member::check_certificate(&hub_cache, &mirror, &peer).map_err(|rejection| rejection.to_string())?;
-        member::authorize(&hub_cache, &peer, &name).map_err(|rejection| rejection.to_string())
+        auth.authorize(&peer, &name).map_err(|rejection| rejection.to_string())
     };
     let lines = streams.open(member, authorize).await?;
     let mut response = Response::new(Body::from_stream(ReceiverStream::new(lines)));

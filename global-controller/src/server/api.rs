@@ -81,7 +81,7 @@ pub(crate) fn router(
     hub_config: kube::Config,
     access: DashboardAccess,
 ) -> Router {
-    let Context { caches, store, metrics, sources, payloads, .. } = context;
+    let Context { caches, store, metrics, payloads, .. } = context;
     let authenticator = Authenticator::new(hub_config, access == DashboardAccess::Token);
     let rejections = &metrics.rejections.dashboard;
     let body_limiters = BodyLimiters {
@@ -90,7 +90,7 @@ pub(crate) fn router(
     };
     let user_limits = UserLimits::new();
     let webhook = alerts::route(context, secrets, rejections);
-    let plan_route = plan::route(Arc::clone(caches), Arc::clone(sources));
+    let plan_route = plan::route(context);
     let state = RouteState {
         hub: Arc::clone(&caches.hub),
         mirror: Arc::clone(&caches.mirror),

@@ -13,6 +13,9 @@ pub(crate) enum ApiError {
     /// The client is not authorized.
     #[error("{0}")]
     Forbidden(String),
+    /// The agent does not reach the cluster that its member is bound to.
+    #[error("{0}")]
+    NotBound(String),
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -39,6 +42,7 @@ impl IntoResponse for ApiError {
         let status = match self {
             Self::Unauthorized(_) => StatusCode::UNAUTHORIZED,
             Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::NotBound(_) => StatusCode::PRECONDITION_FAILED,
             Self::Invalid(_) | Self::Encode(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable(_) | Self::Read(_) | Self::Write(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -21,7 +21,8 @@ pub fn parse_hub_object(input: &[u8]) {
 /// Parses a rollout's PromQL query.
 pub fn parse_query(input: &[u8]) {
     if let Ok(query) = std::str::from_utf8(input) {
-        let _ = promql::lookback(query);
+        let _ = promql::check_syntax(query);
+        let _ = query.parse().map(|template| rollout_core::QueryRanges::of(&template).problem(60, 120));
     }
 }
 

@@ -3,7 +3,8 @@
 
 use anyhow::Result;
 use crds::{
-    AgentInfo, CONNECTED_CONDITION, ConnectionType, MEMBER_LABEL, MemberCluster, MemberClusterStatus, time_from_millis,
+    AgentInfo, BLOCKED_CONDITION, CONNECTED_CONDITION, ConnectionType, MEMBER_LABEL, MemberCluster,
+    MemberClusterStatus, time_from_millis,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Client, ResourceExt as _};
@@ -12,8 +13,10 @@ use serde_json::json;
 
 use super::rollouts;
 use super::write::{patch_metadata, write_status};
+use crate::cache::binding::{self, BindingState};
 use crate::cache::enrollment::{ENROLLMENT_ANNOTATION, pending_annotation};
-use crate::cache::mirror::StoredMember;
+use crate::cache::member_facts::blocking_problem;
+use crate::cache::mirror::{Bindings, StoredMember};
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::clock;
 
@@ -38,6 +41,13 @@ pub(super) async fn publish(hub: &SharedHub, mirror: &SharedMirror, client: &Cli
         let metadata = json!({"uid": object.uid(), "annotations": {ENROLLMENT_ANNOTATION: value}});
         return patch_metadata::<MemberCluster>(client, name, metadata).await;
     }
+    let record = mirror.read().bindings.record(name).cloned();
+    if let Some(value) = record.and_then(|record| binding::pending_annotation(&record, &object, clock::now_millis())) {
+        // The precondition protects a rebinding that this cache does not show yet.
+        let annotations = json!({crds::BINDING_ANNOTATION: value});
+        let metadata = json!({"resourceVersion": object.resource_version(), "annotations": annotations});
+        return patch_metadata::<MemberCluster>(client, name, metadata).await;
+    }
     let revocation = enrollment.and_then(|record| record.revoked).map(|cause| cause.message(name));
     let (stored, is_ahead) = {
         let mirror = mirror.read();
@@ -46,17 +56,51 @@ pub(super) async fn publish(hub: &SharedHub, mirror: &SharedMirror, client: &Cli
     let mut before = object.status.clone().unwrap_or_default();
     let connected = before.conditions.iter().find(|condition| condition.type_ == CONNECTED_CONDITION).cloned();
     // Ignore conditions that others own, such as the remote agent.
-    before.conditions.retain(|condition| [REGISTERED, REACHABLE].contains(&condition.type_.as_str()));
-    let after = build_status(
+    before.conditions.retain(|condition| {
+        [REGISTERED, crds::BOUND_CONDITION, REACHABLE, BLOCKED_CONDITION].contains(&condition.type_.as_str())
+    });
+    let mut after = build_status(
         &before,
         &AgentHints::for_member(&object, connected, revocation),
         (&stored, is_ahead),
         object.metadata.generation,
     );
+    if let Some((reason, message)) = blocking_problem(&object, Some(&stored)) {
+        let blocked = [condition_summary(BLOCKED_CONDITION, Some(true), &reason, &message)];
+        let generation = object.metadata.generation.unwrap_or_default();
+        after.conditions.extend(rollouts::build_conditions(&before.conditions, &blocked, generation));
+    }
+    add_binding(&mut after, &before, &mirror.read().bindings, &object);
     if after == before {
         return Ok(false);
     }
     write_status(client, &*object, &after).await
+}
+
+/// Adds the cluster IDs and the `Bound` condition. A mismatch is also the reason why the member is not reachable.
+fn add_binding(
+    status: &mut MemberClusterStatus,
+    before: &MemberClusterStatus,
+    bindings: &Bindings,
+    object: &MemberCluster,
+) {
+    let name = object.name_any();
+    let bound = BindingState::of(bindings, &name).condition(&name);
+    let mut summaries = vec![bound.clone()];
+    if bound.status == Some(false) {
+        status.conditions.retain(|condition| condition.type_ != REACHABLE);
+        summaries.push(ConditionSummary { kind: REACHABLE, ..bound });
+    }
+    let generation = object.metadata.generation.unwrap_or_default();
+    status.conditions.extend(rollouts::build_conditions(&before.conditions, &summaries, generation));
+    // Server-side apply keeps the order of the existing list, which must not count as a change.
+    status
+        .conditions
+        .sort_by_key(|new| before.conditions.iter().position(|old| old.type_ == new.type_).unwrap_or(usize::MAX));
+    status.cluster_id =
+        bindings.record(&name).map(|record| record.binding.cluster_id.clone()).filter(|id| !id.is_empty());
+    let observed = bindings.sighting(&name).map(|sighting| sighting.request.cluster_id.clone());
+    status.observed_cluster_id = observed.filter(|id| !id.is_empty() && status.cluster_id.as_ref() != Some(id));
 }
 
 /// The wording of condition messages for the kind of agent that manages a member.
@@ -106,7 +150,7 @@ fn build_status(
     generation: Option<i64>,
 ) -> MemberClusterStatus {
     // Upload progress is shown in the rollout statuses instead.
-    let StoredMember { info, reachability: record, uploaded_epoch: _ } = stored;
+    let StoredMember { info, reachability: record, uploaded_epoch: _, problem: _ } = stored;
     let reachable_condition = if is_ahead { ahead_of_store_condition() } else { reachable_condition(stored, hints) };
     let summaries = [registered_condition(info.as_ref(), hints), reachable_condition];
     let last_seen = record.as_ref().map(|record| record.last_seen).filter(|last_seen| *last_seen > 0);
@@ -117,6 +161,7 @@ fn build_status(
         nodes: info.as_ref().map(|info| info.nodes),
         ready_nodes: info.as_ref().map(|info| info.ready_nodes),
         last_heartbeat: last_seen.map(time_from_millis).or_else(|| before.last_heartbeat.clone()),
+        ..MemberClusterStatus::default()
     }
 }
 

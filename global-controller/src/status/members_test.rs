@@ -83,7 +83,10 @@ async fn remote_agent_condition_is_quoted_but_not_owned() {
     let mut conditions = vec![theirs];
     let patch = written_patch(agentless(&conditions), vec![put_reachability(false, 0)]).await;
     let ours = patch["status"]["conditions"].as_array().unwrap();
-    assert_eq!(ours.iter().map(|condition| &condition["type"]).collect::<Vec<_>>(), [REGISTERED, REACHABLE]);
+    assert_eq!(
+        ours.iter().map(|condition| &condition["type"]).collect::<Vec<_>>(),
+        [REGISTERED, REACHABLE, BLOCKED_CONDITION, crds::BOUND_CONDITION]
+    );
     assert_eq!(ours[1]["message"], "No remote agent has ever connected: the token has expired");
     conditions.extend_from_slice(ours);
     assert_eq!(written_patch(agentless(&conditions), vec![put_reachability(false, 0)]).await, Value::Null);

@@ -109,7 +109,7 @@ async fn member_is_labeled_before_status_is_written() {
     let (requests, _) = publish_objects(&replica, StatusCode::OK, &member).await;
     let conditions = requests[0].1["status"]["conditions"].as_array().unwrap().clone();
     let reasons: Vec<&Value> = conditions.iter().map(|condition| &condition["reason"]).collect();
-    assert_eq!(reasons, ["NoAgent", "Unknown"]);
+    assert_eq!(reasons, ["NoAgent", "Unknown", "NotReported"]);
     replica.close().await;
 }
 

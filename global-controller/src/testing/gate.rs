@@ -46,8 +46,9 @@ impl FakePrometheus {
                 }
             })
         };
-        let config = SourceConfig::from_address(&serve(Router::new().fallback(handler)).await);
-        let config = SourceConfig { name: "central".to_owned(), retries: 0, timeout: Duration::from_mins(1), ..config };
+        let address = prometheus_query::Address::parse(&serve(Router::new().fallback(handler)).await, false).unwrap();
+        let config =
+            SourceConfig { retries: 0, timeout: Duration::from_mins(1), ..SourceConfig::new("central", address) };
         Self { config, queries }
     }
 
@@ -130,6 +131,11 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
             .map(|(name, item)| (name.clone(), successful_report(&item.spec).status))
             .collect();
         state = decision.state;
+        for request in measurements_due(&state, &inputs).requests.iter().filter(|request| request.is_preflight()) {
+            let results = vec![rollout_core::PrometheusResult::Values(vec![0.0]); request.queries.len()];
+            let samples = request.record_results(&inputs.samples, &results);
+            inputs.samples.extend(samples);
+        }
     }
     assert!(state.is_measured(), "no gate is open: {state:?}, {:?}", inputs.desired);
     (state, inputs)

@@ -38,11 +38,14 @@ impl Scenario {
         let rollout = Arc::new(validate(&serde_json::from_value(object).unwrap()).unwrap());
         let labels = [("env".to_owned(), "prod".to_owned())].into();
         let member_info = MemberInfo {
+            binding: crds::Binding::default(),
+            mismatch: None,
             labels,
             reachable: Reachability::Reachable,
             cordoned: false,
             uploaded: true,
             api_level: crds::AGENT_API_LEVEL,
+            problem: None,
         };
         Self {
             state: RolloutState::new("checkout", "u"),

@@ -6,6 +6,7 @@
 
 mod agentless;
 mod installation;
+mod takeover;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -24,7 +25,9 @@ use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::{Value, json};
 
 use self::installation::Installation;
+use self::takeover::NameHolder;
 use crate::arguments::{Connection, EnrollArguments};
+use crate::discovery::controller_namespace;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl, run_with_input};
 
 /// The agent's `DaemonSet` in kubectl notation.
@@ -49,19 +52,21 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
         as_groups: Vec::new(),
     };
     let print_only = member_context.is_none() && member_kubeconfig.is_none();
-    let installation = Installation::plan((!print_only).then_some(&member_access), arguments).await?;
+    let hub_namespace = controller_namespace(connection, arguments.controller_namespace.as_deref()).await?;
+    let installation = Installation::plan((!print_only).then_some(&member_access), &hub_namespace, arguments).await?;
     let namespace = &installation.namespace;
-    wait_for_controller(hub, arguments).await;
+    wait_for_controller(hub, &hub_namespace, arguments).await;
+    let holder = if print_only { NameHolder::Unknown } else { takeover::check_name(hub, &member_access, name).await? };
     if arguments.agentless {
         if print_only {
             bail!("--agentless requires access to the cluster: specify --member-context or --member-kubeconfig");
         }
-        let member_connection = agentless::prepare(hub, &member_access, name, &installation).await?;
+        let member_connection = agentless::prepare(hub, &member_access, name, holder, &installation).await?;
         create_or_update_member(hub, arguments, Some(member_connection)).await?;
         println!("{name}: kubeconfig stored on the hub for a remote agent");
         return wait_for_agent(hub, arguments, namespace).await;
     }
-    let join_info = JoinInfo::fetch(hub, arguments).await?;
+    let join_info = JoinInfo::fetch(hub, &hub_namespace, arguments).await?;
     let manager =
         if print_only || arguments.no_agent { None } else { external_manager(&member_access, namespace).await? };
     let member_uid = create_or_update_member(hub, arguments, None).await?;
@@ -101,7 +106,8 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
 /// Errors are ignored here and reported by the step that needs the missing object.
 async fn wait_for_controller(
     hub: &HubClient,
-    EnrollArguments { name, namespace, wait_seconds, agentless, .. }: &EnrollArguments,
+    namespace: &str,
+    EnrollArguments { name, wait_seconds, agentless, .. }: &EnrollArguments,
 ) {
     let config_maps: Api<ConfigMap> = Api::namespaced(hub.client(), namespace);
     let members: Api<MemberCluster> = Api::all(hub.client());
@@ -131,8 +137,8 @@ struct JoinInfo {
 }
 
 impl JoinInfo {
-    async fn fetch(hub: &HubClient, arguments: &EnrollArguments) -> Result<Self> {
-        let EnrollArguments { hub_url, image, namespace, .. } = arguments;
+    async fn fetch(hub: &HubClient, namespace: &str, arguments: &EnrollArguments) -> Result<Self> {
+        let EnrollArguments { hub_url, image, wait_seconds, .. } = arguments;
         let config_maps: Api<ConfigMap> = Api::namespaced(hub.client(), namespace);
         let map = with_timeout(config_maps.get_opt(JOIN_CONFIG_MAP)).await?;
         let data = map.and_then(|map| map.data).with_context(|| {
@@ -144,7 +150,7 @@ impl JoinInfo {
         let published_value = |key: &str| data.get(key).filter(|text| !text.is_empty()).cloned();
         let address = match hub_url.clone().or_else(|| published_value(ADDRESS_KEY)) {
             Some(address) => address,
-            None => load_balancer_url(hub, arguments).await?,
+            None => load_balancer_url(hub, namespace, *wait_seconds).await?,
         };
         let image = image.clone().or_else(|| published_value(AGENT_IMAGE_KEY));
         Ok(Self {
@@ -161,13 +167,10 @@ impl JoinInfo {
 }
 
 /// Returns the external address of the controller's Service, waiting for a new load balancer to be provisioned.
-async fn load_balancer_url(
-    hub: &HubClient,
-    EnrollArguments { namespace, wait_seconds, .. }: &EnrollArguments,
-) -> Result<String> {
+async fn load_balancer_url(hub: &HubClient, namespace: &str, wait_seconds: u64) -> Result<String> {
     let services: Api<Service> = Api::namespaced(hub.client(), namespace);
     let mut port = 7443;
-    for _ in 0..=*wait_seconds {
+    for _ in 0..=wait_seconds {
         let service = with_timeout(services.get_opt(SERVICE)).await?.unwrap_or_default();
         let spec = service.spec.unwrap_or_default();
         port = spec.ports.iter().flatten().next().map_or(port, |first| first.port);
@@ -338,23 +341,36 @@ async fn run_in_member(member_access: &Connection, arguments: &[&str]) -> Result
 /// Waits until the agent is connected to the hub.
 async fn wait_for_agent(hub: &HubClient, arguments: &EnrollArguments, namespace: &str) -> Result<ExitCode> {
     let EnrollArguments { name, wait_seconds, agentless, .. } = arguments;
-    let mut last_message = None;
+    let (mut last_message, mut last_mismatch) = (None, None);
     let members: Api<MemberCluster> = Api::all(hub.client());
     let accounts: Api<ServiceAccount> = Api::namespaced(hub.client(), ENROLLMENT_NAMESPACE);
     for _ in 0..*wait_seconds {
         let member = with_timeout(members.get_opt(name)).await?;
         let Some(member) = member else { bail!("MemberCluster {name} was deleted") };
         let conditions = member.status.map(|status| status.conditions).unwrap_or_default();
+        // The condition may describe an earlier agent until the new one has used its token.
+        let is_enrolled = *agentless || with_timeout(accounts.get_opt(name)).await?.is_none();
+        let mismatch = conditions.iter().find(|found| found.type_ == crds::BOUND_CONDITION && found.status == "False");
+        let mismatch = mismatch.filter(|_| is_enrolled).map(|found| crate::output::sanitize_line(&found.message));
+        if let Some(message) = mismatch.filter(|message| last_mismatch.as_ref() != Some(message)) {
+            eprintln!("{name}: {message}");
+            last_mismatch = Some(message);
+        }
         let is_reachable =
             conditions.iter().any(|condition| condition.type_ == "Reachable" && condition.status == "True");
         // The controller deletes the `ServiceAccount` when its token is used. While the account exists, a connected
         // agent is still using an earlier certificate, which may have been stolen.
-        if is_reachable && (*agentless || with_timeout(accounts.get_opt(name)).await?.is_none()) {
+        if is_reachable && is_enrolled {
             println!("{name}: {} connected", if *agentless { "remote agent" } else { "agent" });
             return Ok(ExitCode::SUCCESS);
         }
-        last_message =
-            conditions.into_iter().find(|condition| condition.type_ == "Connected").map(|condition| condition.message);
+        last_message = conditions
+            .into_iter()
+            .filter(|condition| {
+                condition.type_ == crds::BLOCKED_CONDITION || (*agentless && condition.type_ == "Connected")
+            })
+            .min_by(|a, b| a.type_.cmp(&b.type_))
+            .map(|condition| condition.message);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     if *wait_seconds == 0 {
@@ -369,6 +385,9 @@ async fn wait_for_agent(hub: &HubClient, arguments: &EnrollArguments, namespace:
             crate::output::sanitize_line(&reason)
         );
         return Ok(ExitCode::from(EXIT_TIMEOUT));
+    }
+    if let Some(reason) = last_message {
+        eprintln!("{name}: the agent is blocked: {}", crate::output::sanitize_line(&reason));
     }
     eprintln!(
         "{name}: timed out after {wait_seconds}s waiting for the agent to connect with its new certificate. In the member cluster, \

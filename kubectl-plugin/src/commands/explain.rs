@@ -44,6 +44,9 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
     }
     if let Some(gate) = &status.gate {
         write_line("Gate:", &gate.message);
+        for warning in &gate.warnings {
+            write_line("Warning:", warning);
+        }
     }
     for member in status.clusters.iter().take(MAX_LISTED_CLUSTERS) {
         write_line("Cluster:", &format!("{}: {}: {}", member.name, member.state, member.message));

@@ -16,7 +16,7 @@ use crate::arguments::{Connection, Format, PlanArguments};
 use crate::commands::plan::files::AppliedObjects;
 use crate::controller;
 use crate::output::{self, align_columns};
-use crate::port_forward::connect_to_controller;
+use crate::port_forward::{connect_to_controller, forward_to_pod};
 use crate::time::{format_age, format_duration, format_relative};
 
 /// Maximum number of cluster names listed per row.
@@ -34,7 +34,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
         let name = rollout.name_any();
         let request = PlanRequest { rollout, members: members.clone(), back_test_seconds };
         match controller::request_plan(&address.url, &request).await {
-            Ok(plan) => plans.push(plan),
+            Ok(plan) => plans.push(plan_on_leader(connection, arguments, &request, &plan).await.unwrap_or(plan)),
             Err(error) => errors.push(format!("{name}: {error:#}")),
         }
     }
@@ -48,6 +48,18 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     }
     ensure!(errors.is_empty(), errors.join("\n"));
     Ok(())
+}
+
+/// Repeats the request on the leader, if the plan asks for that. On failure, the first plan says what it lacks.
+async fn plan_on_leader(
+    connection: &Connection,
+    arguments: &PlanArguments,
+    request: &PlanRequest,
+    plan: &PlanResponse,
+) -> Option<PlanResponse> {
+    let leader = plan.leader.as_deref().filter(|_| arguments.controller.url.is_none())?;
+    let address = forward_to_pod(connection, &arguments.controller, Some(leader)).await.ok()?;
+    controller::request_plan(&address.url, request).await.ok()
 }
 
 /// Formats a plan as human-readable text.
@@ -66,6 +78,9 @@ fn format_plan(plan: &PlanResponse) -> String {
     // Writing to a `String` cannot fail.
     if let Some(waiting) = &plan.waiting_on {
         let _ = writeln!(text, "Warning: the rollout would not start: {}: {}", waiting.reason, waiting.message);
+    }
+    for warning in &plan.warnings {
+        let _ = writeln!(text, "Warning: {warning}");
     }
     if !plan.steps.is_empty() {
         text.push('\n');

@@ -7,10 +7,12 @@
 //!
 //! Tests named `rule_NN_…` verify the numbered rules in `docs/development/rules.md`.
 
+mod address;
 mod request;
 mod response;
 mod times;
 
+pub use address::{Address, AddressError};
 pub use request::{QueryRequest, send_query};
 pub use response::{
     AttemptResult, Labels, QueryFailure, QueryOutput, QueryResponse, ServerHealth, parse_response, with_causes,

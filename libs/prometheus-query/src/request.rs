@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use prometheus_http_query::{Client, Error as QueryError, InstantQueryBuilder, RangeQueryBuilder};
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use reqwest::{Client, RequestBuilder};
 
+use crate::address::Address;
 use crate::response::{
     AttemptResult, QueryFailure, QueryResponse, ServerHealth, parse_response, truncate_message, with_causes,
 };
@@ -16,10 +17,13 @@ const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 /// before the client gives up.
 const SERVER_TIMEOUT_MARGIN: Duration = Duration::from_millis(200);
 
-/// Disables partial responses in Thanos and `VictoriaMetrics`, because partial data could hide a failing series.
+/// Parameters that Prometheus itself ignores.
 ///
-/// The resulting error names the store that failed. Other servers ignore both parameters.
-const DENY_PARTIAL_RESPONSE: [(&str, &str); 2] = [("partial_response", "false"), ("deny_partial_response", "1")];
+/// The first two disable partial responses in Thanos and `VictoriaMetrics`, because partial data could hide a failing
+/// series. Without `nocache`, `VictoriaMetrics` moves the evaluation time back by `-search.latencyOffset` (30s), and a
+/// range that starts when the member became healthy would include the old revision.
+const EXACT_RESULTS: [(&str, &str); 3] =
+    [("partial_response", "false"), ("deny_partial_response", "1"), ("nocache", "1")];
 
 /// A query and its evaluation times.
 #[derive(Clone, Copy, Debug)]
@@ -33,82 +37,34 @@ pub struct QueryRequest<'a> {
 /// Sends the query once. A server that does not respond within `time_limit` counts as unhealthy. `client` should not
 /// follow redirects.
 pub async fn send_query(
-    client: reqwest::Client,
-    address: &str,
+    client: Client,
+    address: &Address,
     authorization: Option<HeaderValue>,
     request: QueryRequest<'_>,
     time_limit: Duration,
 ) -> AttemptResult {
-    let client = match Client::from(client, address) {
-        Ok(client) => client,
-        Err(error) => {
-            return (
-                QueryResponse::failed(QueryFailure::Misconfigured(truncate_message(&with_causes(&error)))),
-                ServerHealth::Unknown,
-            );
+    let (endpoint, mut parameters) = match request.times {
+        EvalTimes::At(at) => ("query", vec![("time", format!("{}.{:03}", at.div_euclid(1000), at.rem_euclid(1000)))]),
+        EvalTimes::Range { first, step, count } => {
+            let (first, step) = (first.div_euclid(1000), (step / 1000).max(1));
+            let times = [("start", first), ("end", first + step * (count - 1).max(0)), ("step", step)];
+            ("query_range", times.map(|(name, seconds)| (name, seconds.to_string())).into())
         }
     };
-    let QueryRequest { query, times } = request;
-    let attempt = async {
-        match times {
-            EvalTimes::At(at) => execute(instant_query(&client, query, at), authorization, time_limit).await,
-            EvalTimes::Range { first, step, count } => {
-                execute(range_query(&client, query, (first, step, count)), authorization, time_limit).await
-            }
-        }
-    };
+    parameters.push(("query", request.query.to_owned()));
+    parameters.push(("timeout", format!("{}ms", server_timeout_millis(time_limit))));
+    parameters.extend(EXACT_RESULTS.map(|(name, value)| (name, value.to_owned())));
+    let url = address.endpoint(endpoint);
+    let mut form = url.clone();
+    form.query_pairs_mut().clear().extend_pairs(&parameters);
+    let post = client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+    let requests = [post.body(form.query().unwrap_or_default().to_owned()), client.get(url).query(&parameters)];
+    let [post, get] = requests.map(|request| match &authorization {
+        Some(value) => request.header(AUTHORIZATION, value),
+        None => request,
+    });
     let timed_out = (QueryResponse::failed(QueryFailure::Timeout), ServerHealth::Unhealthy);
-    tokio::time::timeout(time_limit, attempt).await.unwrap_or(timed_out)
-}
-
-/// The operations common to instant and range query builders.
-trait QueryBuilder: Clone {
-    fn with_timeout(self, millis: i64) -> Self;
-    fn with(self, parameter: (&'static str, &'static str)) -> Self;
-    fn authorized(self, value: HeaderValue) -> Self;
-    async fn post(self) -> Result<reqwest::Response, QueryError>;
-    async fn get(self) -> Result<reqwest::Response, QueryError>;
-}
-
-macro_rules! impl_query_builder {
-    ($query:ty) => {
-        impl QueryBuilder for $query {
-            fn with_timeout(self, millis: i64) -> Self {
-                self.timeout(millis)
-            }
-
-            fn with(self, (name, value): (&'static str, &'static str)) -> Self {
-                self.query(name, value)
-            }
-
-            fn authorized(self, value: HeaderValue) -> Self {
-                self.header(AUTHORIZATION, value)
-            }
-
-            async fn post(self) -> Result<reqwest::Response, QueryError> {
-                self.post_raw().await
-            }
-
-            async fn get(self) -> Result<reqwest::Response, QueryError> {
-                self.get_raw().await
-            }
-        }
-    };
-}
-
-impl_query_builder!(InstantQueryBuilder);
-impl_query_builder!(RangeQueryBuilder);
-
-fn instant_query(client: &Client, query: &str, at_millis: i64) -> InstantQueryBuilder {
-    client.query(query).query("time", format!("{}.{:03}", at_millis.div_euclid(1000), at_millis.rem_euclid(1000)))
-}
-
-/// Builds a range query. The client library only supports whole seconds.
-fn range_query(client: &Client, query: &str, (first, step, count): (i64, i64, i64)) -> RangeQueryBuilder {
-    let (first, step) = (first.div_euclid(1000), (step / 1000).max(1));
-    let last = first + step * (count - 1).max(0);
-    #[allow(clippy::cast_precision_loss)] // The step is at most a month, far below 2^53 seconds.
-    client.query_range(query, first, last, step as f64)
+    tokio::time::timeout(time_limit, execute(post, get)).await.unwrap_or(timed_out)
 }
 
 /// Returns the timeout to send to the server, in milliseconds.
@@ -118,16 +74,9 @@ fn server_timeout_millis(time_limit: Duration) -> i64 {
 
 /// Sends the query and reads the whole response. Uses POST, because queries may be long, and falls back to GET if the
 /// server does not support it.
-async fn execute(query: impl QueryBuilder, authorization: Option<HeaderValue>, time_limit: Duration) -> AttemptResult {
-    let query = DENY_PARTIAL_RESPONSE
-        .into_iter()
-        .fold(query.with_timeout(server_timeout_millis(time_limit)), QueryBuilder::with);
-    let query = match authorization {
-        Some(value) => query.authorized(value),
-        None => query,
-    };
-    let response = match query.clone().post().await {
-        Ok(rejected) if matches!(rejected.status().as_u16(), 405 | 501) => query.get().await,
+async fn execute(post: RequestBuilder, get: RequestBuilder) -> AttemptResult {
+    let response = match post.send().await {
+        Ok(rejected) if matches!(rejected.status().as_u16(), 405 | 501) => get.send().await,
         other => other,
     };
     let response = match response {
@@ -158,16 +107,9 @@ async fn read_body(mut response: reqwest::Response) -> Result<Option<Vec<u8>>, r
     Ok(Some(body))
 }
 
-fn from_transport_error(error: &QueryError) -> AttemptResult {
-    let inner = match error {
-        QueryError::Client(error) => error.inner(),
-        _ => None,
-    };
-    let failure = match inner {
-        Some(inner) if inner.is_timeout() => QueryFailure::Timeout,
-        Some(inner) => QueryFailure::Unreachable(format_causes(inner)),
-        None => QueryFailure::Unreachable(truncate_message(&error.to_string())),
-    };
+fn from_transport_error(error: &reqwest::Error) -> AttemptResult {
+    let failure =
+        if error.is_timeout() { QueryFailure::Timeout } else { QueryFailure::Unreachable(format_causes(error)) };
     (QueryResponse::failed(failure), ServerHealth::Unhealthy)
 }
 

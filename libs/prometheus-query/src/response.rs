@@ -82,6 +82,19 @@ fn with_colon(message: &str) -> String {
 }
 
 impl QueryFailure {
+    /// Returns whether the cause is an outage or overload of the server, and not the query or the configuration.
+    pub fn is_outage(&self) -> bool {
+        match self {
+            Self::Timeout | Self::Unreachable(_) | Self::Warning(_) | Self::CircuitOpen | Self::Busy => true,
+            Self::Http { status, .. } => matches!(status, 408 | 429 | 500..),
+            Self::BadQuery(_)
+            | Self::TooLarge { .. }
+            | Self::InvalidResponse(_)
+            | Self::Misconfigured(_)
+            | Self::UnknownSource(_) => false,
+        }
+    }
+
     /// Returns the failure as a metric label value.
     pub fn label(&self) -> &'static str {
         match self {
@@ -166,6 +179,9 @@ pub type AttemptResult = (QueryResponse, ServerHealth);
 /// Parses a complete HTTP response.
 pub fn parse_response(status: u16, body: &[u8]) -> AttemptResult {
     let parsed = serde_json::from_slice::<Envelope>(body);
+    if let Some(reason) = parsed.as_ref().err().and_then(|_| rejection(status, body)) {
+        return (QueryResponse::failed(QueryFailure::BadQuery(reason)), ServerHealth::Healthy);
+    }
     match parsed {
         Ok(Envelope::Success { data, warnings }) if (200..300).contains(&status) => {
             let response = warnings.failure().map_or_else(|| from_data(data), QueryResponse::failed);
@@ -181,6 +197,30 @@ pub fn parse_response(status: u16, body: &[u8]) -> AttemptResult {
             (QueryResponse::failed(QueryFailure::InvalidResponse(truncate_message(&text))), ServerHealth::Healthy)
         }
     }
+}
+
+/// Returns what is wrong with the query, if a response that is not an [`Envelope`] blames it or has no numbers.
+fn rejection(status: u16, body: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Response {
+        status: String,
+        data: Option<Series>,
+    }
+    #[derive(Deserialize)]
+    struct Series {
+        result: Vec<Values>,
+    }
+    #[derive(Deserialize)]
+    struct Values {
+        #[serde(alias = "histograms")]
+        histogram: Option<serde::de::IgnoredAny>,
+    }
+    let response: Response = serde_json::from_slice(body).ok()?;
+    if response.data.is_some_and(|data| data.result.iter().any(|values| values.histogram.is_some())) {
+        return Some("the result is a native histogram; apply histogram_quantile or histogram_fraction".to_owned());
+    }
+    // VictoriaMetrics has its own values for `errorType`.
+    (response.status == "error" && matches!(status, 400 | 422)).then(|| message(body))
 }
 
 /// Extracts a message from a non-Prometheus response: its JSON error field, its HTML title or the text itself.
@@ -398,6 +438,10 @@ mod tests {
         assert_eq!(failed(400, body), (QueryFailure::BadQuery("parse error: no".into()), ServerHealth::Healthy));
         let body = r#"{"status":"error","errorType":"execution","error":"many-to-many"}"#;
         assert_eq!(failed(422, body), (QueryFailure::BadQuery("many-to-many".into()), ServerHealth::Healthy));
+        let body = r#"{"status":"error","errorType":"422","error":"unsupported function"}"#;
+        assert_eq!(failed(422, body), (QueryFailure::BadQuery("unsupported function".into()), ServerHealth::Healthy));
+        let (response, _) = vector(r#"{"metric":{},"value":[1,"0"]},{"metric":{},"histogram":[1,{"count":"1"}]}"#);
+        assert!(matches!(response, QueryResponse::Instant(QueryOutput::Failed(QueryFailure::BadQuery(_)))));
         let body = r#"{"status":"error","errorType":"timeout","error":"query timed out"}"#;
         assert_eq!(failed(503, body), (QueryFailure::Timeout, ServerHealth::Healthy));
     }

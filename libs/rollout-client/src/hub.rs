@@ -242,6 +242,8 @@ pub async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> 
             Err(UnauthenticatedError(status.message).into())
         }
         Err(kube::Error::Api(status)) => Err(anyhow!(status.message)),
+        // The wrapper would repeat the message of its source.
+        Err(kube::Error::Service(source)) => Err(anyhow!(source).context("unable to connect to the API server")),
         Err(error) => Err(anyhow::Error::from(error).context("unable to connect to the API server")),
     }
 }

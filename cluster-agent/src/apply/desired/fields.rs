@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AssignedFields, FieldValue, PathSegment};
+use crds::{AssignedFields, FieldValue, ObjectRef, PathSegment};
 use serde_json::{Value, json};
 
-use super::DesiredObject;
+use super::{DesiredObject, DesiredObjects};
 use crate::apply::field_set::FieldSet;
 use crate::apply::field_set::path::{FieldPath, PathStep};
+use crate::cluster::assignment::Assignment;
 use crate::health::live_objects::LiveObjects;
+use crate::health::readiness::{items_at, string_at};
 
 /// Builds the desired object for a field patch. The error is a message for the user.
 pub(super) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, String> {
@@ -21,6 +23,56 @@ pub(super) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, St
         values = set.merge(&values, &nest_value(&path.0, &field.value).ok_or_else(not_a_map)?);
     }
     Ok(DesiredObject { is_field_patch: true, ..DesiredObject::from_fields(&fields.object, set, values) })
+}
+
+/// Points the images of a field patch to the lists in which the live object has their containers.
+///
+/// The error is a message for the user about an object without a pod template.
+pub(crate) fn resolve_images(
+    assignment: &Assignment,
+    desired: &mut DesiredObjects,
+    live_objects: &LiveObjects,
+) -> Result<(), String> {
+    // A rollback restores the paths in its snapshot, which are already resolved.
+    let Some(fields) = assignment.fields().filter(|_| !desired.is_rollback) else { return Ok(()) };
+    let target = desired.objects.iter_mut().find(|target| target.is_field_patch);
+    if let Some((target, live)) = target.zip(live_objects.value(&fields.object)) {
+        *target = desired_patch(&with_resolved_images(fields, live)?)?;
+    }
+    Ok(())
+}
+
+fn with_resolved_images(fields: &AssignedFields, live: &Value) -> Result<AssignedFields, String> {
+    let (object, mut resolved) = (&fields.object, fields.clone());
+    for field in &mut resolved.set {
+        let Some(name) = field.container(object) else { continue };
+        if container_names(object, live, "containers").is_empty() {
+            return Err(describe_missing_template(object, live));
+        }
+        if container_names(object, live, "initContainers").contains(&name) {
+            field.path = format!("{}.initContainers[name={name}].image", object.pod_spec_path());
+        }
+    }
+    Ok(resolved)
+}
+
+/// Returns the names in one list of containers of an object's pod template.
+fn container_names<'a>(object: &ObjectRef, live: &'a Value, list: &str) -> Vec<&'a str> {
+    let pointer = format!("/{}/{list}", object.pod_spec_path().replace('.', "/"));
+    items_at(live, &pointer).map(|container| string_at(container, "/name")).collect()
+}
+
+fn describe_missing_template(object: &ObjectRef, live: &Value) -> String {
+    match ["kind", "name"].map(|field| string_at(live, &format!("/spec/workloadRef/{field}"))) {
+        [_, ""] => format!(
+            "{object} has no pod template at {}, so workload.images does not apply; name the field of the image in workload.set",
+            object.pod_spec_path()
+        ),
+        // A rollout of the referenced workload alone would not check the pods of this object.
+        [kind, name] => format!(
+            "{object} takes its pod template from {kind} '{name}' (spec.workloadRef), so workload.images does not apply; roll out both objects with manifests, and change the image in the {kind}"
+        ),
+    }
 }
 
 fn path(field: &FieldValue) -> Option<FieldPath> {
@@ -56,7 +108,15 @@ pub(crate) fn find_missing_target(desired: &[DesiredObject], live_objects: &Live
         };
         let (set, _) = target.fields.as_ref()?;
         let element = set.element_paths().into_iter().find(|element| element.find(live).is_none())?;
-        Some(format!("{} has no {element}", target.object))
+        let names = ["containers", "initContainers"].map(|list| container_names(&target.object, live, list)).concat();
+        let hint = match names.as_slice() {
+            [] => String::new(),
+            [""] => {
+                "; its container has no name, so name the container or replace the list with workload.set".to_owned()
+            }
+            names => format!("; its containers are {}", names.join(", ")),
+        };
+        Some(format!("{} has no {element}{hint}", target.object))
     })
 }
 
@@ -111,6 +171,21 @@ mod tests {
         // The stored state serializes the set as JSON.
         let saved: FieldSet = serde_json::from_value(serde_json::to_value(&set).unwrap()).unwrap();
         assert_eq!(saved.restore_fields(&changed, &saved.project(&before)), before);
+    }
+
+    #[test]
+    fn rule_14_images_resolve_to_the_list_that_has_the_container() {
+        let resolve = |name: &str, spec: Value| {
+            let fields = fields(&[(&format!("spec.template.spec.containers[name={name}].image"), json!("v2"))]);
+            with_resolved_images(&fields, &json!({"spec": spec})).map(|mut resolved| resolved.set.remove(0).path)
+        };
+        let sidecar = json!({"name": "proxy", "restartPolicy": "Always"});
+        let spec = json!({"template": {"spec": {"containers": [{"name": "app"}], "initContainers": [sidecar]}}});
+        assert_eq!(resolve("app", spec.clone()).unwrap(), "spec.template.spec.containers[name=app].image");
+        assert_eq!(resolve("proxy", spec).unwrap(), "spec.template.spec.initContainers[name=proxy].image");
+        assert!(resolve("app", json!({"image": "v1"})).unwrap_err().contains("workload.set"));
+        let reference = json!({"workloadRef": {"kind": "Deployment", "name": "web"}, "template": {"spec": {}}});
+        assert!(resolve("app", reference).unwrap_err().contains("from Deployment 'web'"));
     }
 
     #[test]

@@ -276,3 +276,22 @@ fn rule_22_drift_during_rollback_is_compared_with_snapshot() {
     let actual = case.with_diff(|assignment, observed| observed.drift_message(assignment));
     assert_eq!(actual, "kubectl-edit changed ConfigMap shop/a .data.x");
 }
+
+#[test]
+fn rule_19_objects_are_scaled_to_zero_if_no_workload_has_replicas() {
+    for (replicas, expected) in [(&[0, 0][..], true), (&[0, 1], false), (&[], false)] {
+        let deployment = |(index, count): (usize, &i32)| {
+            let metadata = json!({"namespace": "shop", "name": format!("web-{index}")});
+            json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {"replicas": count}})
+        };
+        let objects: Vec<Value> =
+            replicas.iter().enumerate().map(deployment).chain([config_map("a", json!({}))]).collect();
+        let mut case = Case::new(&objects, &[]);
+        for value in objects {
+            let object = crds::Manifest(value.clone()).object();
+            case.live_objects
+                .insert(&object, Some(LiveObject { value, readiness: Readiness::Ready, is_partial: false }));
+        }
+        assert_eq!(case.with_diff(|_, diff| diff.health().observation.scaled_to_zero), expected, "{replicas:?}");
+    }
+}

@@ -32,7 +32,7 @@ impl Applier {
         let object = &target.object;
         // A rollback recreates objects that were pruned or are otherwise missing.
         let (Some(live), Some((set, fields))) = (ctx.live_objects.value(object), &target.fields) else { return Ok(()) };
-        let Some(kind) = self.find_allowed_kind(object).await? else { return Ok(()) };
+        let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else { return Ok(()) };
         let restored = set.restore_fields(live, fields);
         let also_rolls_back =
             |other: &&DesiredObject| !other.is_in_sync(None, ctx.live_objects.value(&other.object), &ctx.manager);

@@ -93,19 +93,44 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
     let Some(images) = desired_images(assignment) else {
         return report(ReportOutcome::Rejected, NO_PREVIOUS_STATE.to_owned());
     };
+    let inherits_previous = inherits_previous(assignment, workload);
+    let is_first_rollback = assignment.spec.intent == Intent::Rollback && assignment.applied_hash().is_none();
+    if inherits_previous == Some(false) && is_first_rollback {
+        let message = format!("nothing was restored: {target} was changed after a deleted rollout updated it");
+        return report(ReportOutcome::PreviousChanged, message);
+    }
     let live_images = workload.images();
     let missing_containers: Vec<&str> =
         images.keys().filter(|name| !live_images.contains_key(*name)).map(String::as_str).collect();
     if !missing_containers.is_empty() {
         return report(
             ReportOutcome::WorkloadMissing,
-            format!("{target} has no container {}", quote_names(&missing_containers)),
+            format!(
+                "{target} has no container {}; its containers are {}",
+                quote_names(&missing_containers),
+                live_images.into_keys().collect::<Vec<_>>().join(", ")
+            ),
         );
     }
     match state_machine::next_step(assignment, &ImageDiff { workload, desired: &images, target: &target.to_string() }) {
-        NextStep::Report(report) => ImageStep::Report(Box::new(report)),
+        NextStep::Report(mut report) => {
+            if let Some(observed) = report.workload.as_mut().filter(|_| report.outcome == ReportOutcome::Observed) {
+                observed.inherits_previous = inherits_previous == Some(true);
+            }
+            ImageStep::Report(Box::new(report))
+        }
         NextStep::Apply { drifted } => ImageStep::Apply { images, drifted },
     }
+}
+
+/// Returns whether an inherited previous state is still valid, or `None` if there is none (rule 51). It is valid if
+/// this is the same workload, and rollouts set every image that a rollback would restore.
+fn inherits_previous(assignment: &Assignment, workload: &Workload) -> Option<bool> {
+    let (inherited, previous) = assignment.spec.inherited.as_ref().zip(assignment.spec.previous.as_ref())?;
+    let live = workload.images();
+    let is_as_left =
+        |name: &String| live.get(name) == previous.images.get(name) || workload.is_image_set_by_rollout(name);
+    Some(workload.uid == previous.uid && inherited.containers.iter().all(is_as_left))
 }
 
 /// Builds an assessment whose outcome does not depend on health.

@@ -75,7 +75,10 @@ fn missing_workload_or_container_is_reported_for_every_intent() {
         let missing = outcome_and_message(plan_image_step(&stored_assignment(&assignment, None), Some(&renamed)));
         assert_eq!(
             missing,
-            (ReportOutcome::WorkloadMissing, "Deployment shop/checkout has no container 'app'".to_owned())
+            (
+                ReportOutcome::WorkloadMissing,
+                "Deployment shop/checkout has no container 'app'; its containers are init, main, proxy".to_owned()
+            )
         );
     }
 }

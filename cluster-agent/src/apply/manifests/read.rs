@@ -24,6 +24,8 @@ const MAX_REFERENCES: usize = 2_000;
 #[derive(Debug, Default)]
 pub struct RolloutObjects {
     pub(super) stored: StoredState,
+    /// True if the state was just taken over from a deleted rollout, and is not stored as this rollout's yet.
+    pub(super) is_inherited: bool,
     pub(super) live_objects: LiveObjects,
     /// The reason that an object could not be read.
     pub(super) rejection: Option<Rejection>,
@@ -41,10 +43,29 @@ impl Applier {
         Ok(RolloutObjects { stored: self.state_store.read(&spec.rollout.name).await?, ..RolloutObjects::default() })
     }
 
-    /// Deletes the stored state of a rollout whose assignment was withdrawn and deleted. State that a newer assignment
-    /// has written since is kept.
-    pub async fn delete_stored_state(&self, rollout: &str, rollout_objects: &RolloutObjects) {
-        if let Err(error) = self.state_store.delete(rollout, &rollout_objects.stored).await {
+    /// Marks the stored state as retained if the withdrawal asks for that, or if the state is from a deleted rollout of
+    /// the same name whose withdrawal was replaced before it arrived. Call this before deleting the assignment.
+    pub async fn retain_stored_state(
+        &self,
+        spec: &RolloutAssignmentSpec,
+        rollout_objects: &mut RolloutObjects,
+    ) -> Result<(), Error> {
+        let stored = &mut rollout_objects.stored;
+        if spec.retain_snapshot || ![spec.rollout.uid.as_str(), ""].contains(&stored.state.rollout_uid.as_str()) {
+            self.check_lease()?;
+            self.state_store.retain(&spec.rollout.name, stored).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the stored state of a rollout whose assignment was withdrawn and deleted. State that is retained, or that
+    /// a newer assignment has written since, is kept.
+    pub async fn delete_stored_state(&self, spec: &RolloutAssignmentSpec, rollout_objects: &RolloutObjects) {
+        let (rollout, stored) = (&spec.rollout.name, &rollout_objects.stored);
+        if stored.is_retained() {
+            return;
+        }
+        if let Err(error) = self.state_store.delete(stored).await {
             let location = self.state_store.location(rollout);
             tracing::error!(rollout, location, %error, "failed to delete the state of a withdrawn rollout; delete it manually");
         }
@@ -58,15 +79,14 @@ impl Applier {
         watches: &WatchRegistry,
     ) -> Result<RolloutObjects, Error> {
         let rollout = &assignment.spec.rollout.name;
-        let mut rollout_objects =
-            RolloutObjects { stored: self.state_store.read(rollout).await?, ..RolloutObjects::default() };
+        let mut rollout_objects = self.read_own_state(assignment).await?;
         let Some(objects) = objects_to_read(assignment, &rollout_objects.stored.state) else {
             let location = self.state_store.location(rollout);
             let message = format!("the assignment and {location} reference more than {MAX_REFERENCES} objects");
             return Ok(RolloutObjects { rejection: Some(Rejection::Invalid(message)), ..rollout_objects });
         };
         let mut scopes = BTreeSet::new();
-        let reads: Vec<_> = objects.iter().map(|object| self.read_object(object)).collect();
+        let reads: Vec<_> = objects.iter().map(|object| self.read_object(assignment, object)).collect();
         let mut reads = stream::iter(reads).buffered(MAX_CONCURRENCY);
         for object in &objects {
             match reads.next().await.unwrap_or(Ok((None, None))) {
@@ -98,7 +118,7 @@ impl Applier {
         let was_read = |item: &&ObjectRef| objects.iter().any(|other| other.is_same(item));
         for object in rollout_objects.stored.state.retained.iter().filter(|item| !was_read(item)) {
             // Retained objects are only listed in messages, so it is safe to skip those the agent may no longer read.
-            match self.read_object(object).await {
+            match self.read_object(assignment, object).await {
                 Ok((scope, live)) => {
                     scopes.extend(scope);
                     rollout_objects.live_objects.insert(object, live);
@@ -108,13 +128,35 @@ impl Applier {
             }
         }
         watches.set(rollout, &scopes);
+        if rollout_objects.is_inherited {
+            let RolloutObjects { stored, live_objects, unreadable_objects, .. } = &mut rollout_objects;
+            let is_readable = |object: &ObjectRef| !unreadable_objects.iter().any(|(other, _)| other.is_same(object));
+            stored.state.forget_changed(|object| is_readable(object).then(|| live_objects.value(object)));
+        }
+        self.update_unlisted(assignment, &mut rollout_objects.stored.state);
         rollout_objects.finished_jobs =
             self.find_finished_jobs(&rollout_objects.stored.state, &rollout_objects.live_objects).await?;
         Ok(rollout_objects)
     }
 
-    async fn read_object(&self, object: &ObjectRef) -> Result<(Option<WatchScope>, Option<LiveObject>), SyncError> {
-        let Some(kind) = self.find_allowed_kind(object).await? else { return Ok((None, None)) };
+    /// Reads the stored state of the rollout, or the state that it inherits.
+    async fn read_own_state(&self, assignment: &Assignment) -> Result<RolloutObjects, Error> {
+        let mut stored = self.state_store.read(&assignment.spec.rollout.name).await?;
+        let inherited = self.find_inherited_state(assignment, &stored.state).await?;
+        let is_inherited = inherited.is_some();
+        if let Some(state) = inherited {
+            stored.state = state;
+        }
+        stored.state.reset_if_other_rollout(&assignment.spec.rollout.uid);
+        Ok(RolloutObjects { stored, is_inherited, ..RolloutObjects::default() })
+    }
+
+    async fn read_object(
+        &self,
+        assignment: &Assignment,
+        object: &ObjectRef,
+    ) -> Result<(Option<WatchScope>, Option<LiveObject>), SyncError> {
+        let Some(kind) = self.find_target_kind(assignment, object).await? else { return Ok((None, None)) };
         let scope = WatchScope::new(&kind.resource, &object.namespace);
         match objects::read(&self.client, object, &kind).await {
             Ok(None) => Ok((Some(scope), None)),

@@ -175,7 +175,7 @@ impl Applier {
         if let Some(wait_reason) = check_crd_established(ctx, object) {
             return Ok(Some(wait_reason));
         }
-        let Some(kind) = self.find_allowed_kind(object).await? else {
+        let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else {
             return Ok(Some(format!("waiting for the API server to serve kind {} of {object}", object.kind)));
         };
         let (before, applied) =

@@ -155,17 +155,14 @@ fn rule_20_state_of_earlier_rollout_with_same_name_is_discarded() {
     let mut stale = ManifestState::default();
     stale.save_snapshot(None, (id(&[]), &[]), false);
     stale.start_change("desired", &run(1), &[]);
-    let name = stale.snapshot.as_ref().unwrap().id.clone();
-    let recreated = AssignedRollout { uid: "uid-2".to_owned(), ..run(1) };
-    let after = |rollout: &AssignedRollout, previous: Option<&str>| {
+    stale.reset_if_other_rollout("uid-1");
+    let after = |uid: &str| {
         let mut state = stale.clone();
-        state.reset_if_other_rollout(rollout, previous);
+        state.reset_if_other_rollout(uid);
         state
     };
-    assert_eq!(after(&run(2), None), stale, "next run of the same rollout");
-    assert_eq!(after(&recreated, Some(&name)), stale, "a rollout that continues it");
-    assert_eq!(after(&recreated, None), ManifestState::default());
-    assert_eq!(after(&recreated, Some("another")), ManifestState::default());
+    assert!(after("uid-1").snapshot.is_some());
+    assert_eq!(after("uid-2"), ManifestState { rollout_uid: "uid-2".to_owned(), ..ManifestState::default() });
 }
 
 #[test]

@@ -35,7 +35,9 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
         .as_ref()
         .filter(|_| is_persistent)
         .map_or_else(String::new, |cause| format!(" (since {})", truncate_to_seconds(&cause.since)));
+    let becomes_healthy = outcome == ReportOutcome::Healthy && assignment.reported_outcome() != Some(outcome);
     let mut status = RolloutAssignmentStatus {
+        healthy_at: if becomes_healthy { Some(now.clone()) } else { assignment.healthy_at().map(Time) },
         deadline: deadline::next_deadline(assignment, outcome, starts_rollback, &now),
         fence: assignment.spec.fence,
         sequence: previous.map_or(0, |previous| previous.sequence),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crds::{Intent, RolloutAssignment};
+use crds::{Intent, ProblemReason, RolloutAssignment};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use kube::api::{ListParams, PartialObjectMeta};
@@ -19,6 +19,7 @@ use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::{Error, call};
 use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
+use crate::common::problems::Problems;
 use crate::controller::queue::WorkQueue;
 use crate::hub::resync::Resync;
 
@@ -35,6 +36,7 @@ pub struct Subscribers {
     pub queue: Arc<WorkQueue>,
     pub resync: Arc<Resync>,
     pub metrics: Arc<Metrics>,
+    pub problems: Arc<Problems>,
     /// Drops the in-memory state of a deleted assignment.
     pub forget: Box<dyn Fn(&str) + Send + Sync>,
 }
@@ -52,6 +54,7 @@ pub async fn run(client: Client, mut writer: Writer, subscribers: Subscribers) {
             (events, page_size) = (watch(&client, PAGE_SIZE, &[]), PAGE_SIZE);
             continue;
         };
+        subscribers.record_problem(&event);
         match event {
             Ok(Event::Apply(object) | Event::InitApply(object)) if object.name_any().len() > MAX_NAME_BYTES => {}
             Ok(event) => {
@@ -109,6 +112,27 @@ async fn find_oversized(client: &Client) -> Result<Vec<String>, Error> {
 }
 
 impl Subscribers {
+    fn record_problem(&self, event: &watcher::Result<Event<RolloutAssignment>>) {
+        let cause = match event {
+            Ok(Event::Init | Event::InitApply(_)) => return,
+            Ok(_) => return self.problems.clear(ProblemReason::AssignmentWatchFailed),
+            Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 404 => {
+                "the CRD is not installed; apply deploy/crds/rolloutassignments.yaml to the cluster".to_owned()
+            }
+            Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) => status.message.clone(),
+            Err(watcher::Error::InitialListFailed(error)) => with_causes(error),
+            Err(
+                watcher::Error::WatchError(status)
+                | watcher::Error::WatchFailed(kube::Error::Api(status))
+                | watcher::Error::WatchStartFailed(kube::Error::Api(status)),
+            ) if [403, 404].contains(&status.code) => status.message.clone(),
+            // The Lease reports an unavailable API server, and also notices when it is back.
+            Err(_) => return,
+        };
+        self.problems
+            .fail(ProblemReason::AssignmentWatchFailed, format!("failed to watch RolloutAssignments: {cause}"));
+    }
+
     fn notify(&self, CacheChanges { changed, deleted, needs_resync }: CacheChanges, is_list_complete: bool) {
         let dropped = changed.iter().filter(|name| !self.queue.enqueue(name)).count();
         self.metrics.enqueues_dropped.inc_by(dropped as u64);
@@ -290,8 +314,9 @@ mod tests {
         let client =
             fake_api_server(move |request| (200, if request.is_watch() { no_events() } else { respond(request) }));
         let (cache, writer) = AssignmentCache::new();
-        let (queue, resync, metrics) = Default::default();
-        let subscribers = Subscribers { cache: Arc::clone(&cache), queue, resync, metrics, forget: Box::new(|_| {}) };
+        let (queue, resync, metrics, problems) = Default::default();
+        let subscribers =
+            Subscribers { cache: Arc::clone(&cache), queue, resync, metrics, problems, forget: Box::new(|_| {}) };
         tokio::select! {
             () = budget.enter(run(client, writer, subscribers)) => None,
             () = cache.wait_for_sync() => Some(cache.all().len()),

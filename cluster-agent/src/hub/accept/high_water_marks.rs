@@ -26,6 +26,9 @@ pub struct HighWaterMark {
 /// All marks of this member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HighWaterMarks {
+    /// The binding that the marks belong to. Fences of another binding may come from another hub, and are not comparable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<crds::ClusterOwner>,
     /// Whether the hub's full list has been accepted since the marks were created. Until then they may be incomplete,
     /// so webhook deliveries cannot be checked for staleness.
     #[serde(default)]

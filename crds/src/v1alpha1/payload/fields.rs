@@ -15,14 +15,12 @@ use crate::{IfMissing, ObjectRef};
 const APPS_V1: &str = "apps/v1";
 /// The placeholder for the member name in the name of an object on the hub.
 pub const CLUSTER_PLACEHOLDER: &str = "{{cluster}}";
-/// The prefix and suffix of the path to a container's image, for all kinds that use the standard pod template layout.
-const IMAGE_PATH: (&str, &str) = ("spec.template.spec.containers[name=", "].image");
 
 /// An existing object in each cluster, and the fields to change in it. The agent changes only these fields, and a
 /// rollback restores them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("(has(self.apiVersion) && self.apiVersion != 'apps/v1') || self.kind in ['Deployment', 'StatefulSet', 'DaemonSet']").message("kind must be Deployment, StatefulSet or DaemonSet unless apiVersion is set to another API group").reason(Reason::FieldValueInvalid).field_path(".kind"))]
+#[x_kube(validation = Rule::new("(has(self.apiVersion) && self.apiVersion != 'apps/v1') || self.kind in ['Deployment', 'StatefulSet', 'DaemonSet']").message("kind must be Deployment, StatefulSet or DaemonSet unless apiVersion is set to another API group, such as batch/v1 for a CronJob").reason(Reason::FieldValueInvalid).field_path(".kind"))]
 #[x_kube(validation = Rule::new("(has(self.apiVersion) && self.apiVersion != 'apps/v1') || has(self.__namespace__)").message("namespace is required for apps/v1 workloads").reason(Reason::FieldValueRequired))]
 #[x_kube(validation = Rule::new("(has(self.apiVersion) ? self.apiVersion.split('/')[0] : 'apps') == (has(oldSelf.apiVersion) ? oldSelf.apiVersion.split('/')[0] : 'apps')").message("the API group is immutable; delete the rollout and create a new one to target a different object").reason(Reason::FieldValueInvalid).field_path(".apiVersion"))]
 #[x_kube(validation = Rule::new("(has(self.location) && self.location == 'Hub') == self.name.contains('{{cluster}}')").message("name must contain {{cluster}} if and only if location is Hub, where each cluster has its own object").reason(Reason::FieldValueInvalid).field_path(".name"))]
@@ -36,7 +34,7 @@ pub struct Workload {
     #[serde(default = "default_api_version", skip_serializing_if = "is_apps_v1")]
     #[schemars(length(min = 1, max = 317), regex(pattern = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?v[a-z0-9]+$"))]
     pub api_version: String,
-    /// The kind of the object: Deployment, StatefulSet, DaemonSet, or a kind from another API group that the agents are
+    /// The kind of the object: Deployment, StatefulSet, DaemonSet, CronJob, or another kind that the agents are
     /// permitted to write (see manifests in the agent chart's values), such as Application, OCIRepository, HelmRelease,
     /// Rollout or CloneSet. Must not be Secret. Immutable.
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[A-Za-z][A-Za-z0-9]*$"))]
@@ -62,8 +60,8 @@ pub struct Workload {
     #[serde(default, skip_serializing_if = "Location::is_member")]
     pub location: Location,
     /// The new images by container name, for example `app: "registry/checkout@sha256:…"`. Containers and init
-    /// containers that are not listed keep their images. If `set` is also used, or the kind is not in apps/v1, init
-    /// container images must be specified in `set`. 1 to 32 entries, with 1 to 512 characters per image.
+    /// containers that are not listed keep their images. The object must be a CronJob or have a pod template at
+    /// spec.template, as an Argo Rollout or a CloneSet does. 1 to 32 entries, with 1 to 512 characters per image.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "images_schema")]
     #[x_kube(validation = Rule::new("self.all(name, name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(name) <= 63)").message("each key must be a container name (a DNS label of at most 63 characters)").reason(Reason::FieldValueInvalid))]
@@ -179,15 +177,20 @@ impl FieldValue {
         (!segments.is_empty() && segments.iter().all(is_valid)).then_some(segments)
     }
 
-    /// Returns the container name if the field is a container image.
-    fn container(&self) -> Option<&str> {
-        let name = self.path.strip_prefix(IMAGE_PATH.0)?.strip_suffix(IMAGE_PATH.1)?;
+    /// Returns the container name if the field is a container image of `object`.
+    ///
+    /// The hub cannot know which containers are init containers, so the path stands for both lists.
+    pub fn container(&self, object: &ObjectRef) -> Option<&str> {
+        let in_pod_spec = self.path.strip_prefix(object.pod_spec_path())?;
+        let name = in_pod_spec.strip_prefix(".containers[name=")?.strip_suffix("].image")?;
         (self.value.is_string() && !name.contains(']')).then_some(name)
     }
 
-    pub(super) fn from_image((container, image): (&String, &String)) -> Self {
-        let (before, after) = IMAGE_PATH;
-        Self { path: format!("{before}{container}{after}"), value: image.clone().into() }
+    pub(super) fn from_image(object: &ObjectRef, (container, image): (&String, &String)) -> Self {
+        Self {
+            path: format!("{}.containers[name={container}].image", object.pod_spec_path()),
+            value: image.clone().into(),
+        }
     }
 }
 
@@ -226,8 +229,8 @@ impl Workload {
 
 impl FieldsPayload {
     /// Returns `set` with the given images added or replaced.
-    pub(crate) fn with_images(mut set: Vec<FieldValue>, images: &BTreeMap<String, String>) -> Vec<FieldValue> {
-        for image in images.iter().map(FieldValue::from_image) {
+    pub(crate) fn with_images(&self, mut set: Vec<FieldValue>, images: &BTreeMap<String, String>) -> Vec<FieldValue> {
+        for image in images.iter().map(|image| FieldValue::from_image(&self.object, image)) {
             match set.iter_mut().find(|field| field.path == image.path) {
                 Some(field) => *field = image,
                 None => set.push(image),
@@ -238,8 +241,10 @@ impl FieldsPayload {
 
     /// Splits the fields into `images` and `set`, as they are written in a rollout's spec.
     pub fn to_spec_fields(&self) -> (BTreeMap<String, String>, Vec<FieldValue>) {
-        let (images, set): (Vec<_>, Vec<_>) = self.set.iter().cloned().partition(|field| field.container().is_some());
-        let image = |field: &FieldValue| Some((field.container()?.to_owned(), field.value.as_str()?.to_owned()));
+        let (images, set): (Vec<_>, Vec<_>) =
+            self.set.iter().cloned().partition(|field| field.container(&self.object).is_some());
+        let image =
+            |field: &FieldValue| Some((field.container(&self.object)?.to_owned(), field.value.as_str()?.to_owned()));
         (images.iter().filter_map(image).collect(), set)
     }
 }

@@ -8,6 +8,13 @@ use serde_json::Value;
 
 use crate::{AssignedFields, HealthCheckExpr, ObjectRef, Override, short_sha256};
 
+/// The annotations with which Helm and Argo CD mark a hook. Each holds a comma-separated list of events.
+const HOOK_ANNOTATIONS: [&str; 2] = ["helm.sh/hook", "argocd.argoproj.io/hook"];
+/// The hook events of an installation or an upgrade. This is an allowlist, so that a misspelled or future event is never
+/// applied.
+const INSTALL_EVENTS: [&str; 8] =
+    ["pre-install", "post-install", "pre-upgrade", "post-upgrade", "crd-install", "PreSync", "Sync", "PostSync"];
+
 /// A Kubernetes object, in the form that `kubectl apply` accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -23,6 +30,15 @@ impl Manifest {
             namespace: string_at("/metadata/namespace"),
             name: string_at("/metadata/name"),
         }
+    }
+
+    /// Returns true if the object is a Helm or Argo CD hook without an install or upgrade event, such as a delete,
+    /// rollback or test hook. Such an object is never sent to a member (rule 3).
+    pub fn is_excluded_hook(&self) -> bool {
+        let annotations = self.0.pointer("/metadata/annotations");
+        let mut lists = HOOK_ANNOTATIONS.iter().filter_map(|key| annotations?.get(key)).peekable();
+        let is_install = |event: &str| INSTALL_EVENTS.iter().any(|known| known.eq_ignore_ascii_case(event.trim()));
+        lists.peek().is_some() && !lists.filter_map(Value::as_str).flat_map(|list| list.split(',')).any(is_install)
     }
 }
 
@@ -49,9 +65,9 @@ impl JsonSchema for Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifests {
-    /// The objects, in spec order.
+    /// The objects that members receive, in spec order.
     pub objects: Vec<ObjectRef>,
-    /// The hash of the objects' canonical JSON, as 32 hexadecimal digits.
+    /// The hash of the canonical JSON of all manifests, including excluded hooks, as 32 hexadecimal digits.
     pub hash: String,
 }
 
@@ -60,13 +76,8 @@ impl Manifests {
     pub fn of(manifests: &[Manifest]) -> Self {
         // Serializing plain data cannot fail. Map keys are sorted.
         let text = serde_json::to_string(manifests).unwrap_or_default();
-        Self { objects: manifests.iter().map(Manifest::object).collect(), hash: short_sha256(&text) }
-    }
-
-    /// Returns the first workload, whose namespace and name are substituted into metric queries.
-    pub fn workload(&self) -> Option<&ObjectRef> {
-        let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
-        self.objects.iter().find(|object| object.group() == "apps" && kinds.contains(&object.kind.as_str()))
+        let delivered = manifests.iter().filter(|manifest| !manifest.is_excluded_hook());
+        Self { objects: delivered.map(Manifest::object).collect(), hash: short_sha256(&text) }
     }
 }
 

@@ -1,39 +1,18 @@
-{{- define "hub.name" -}}global-controller{{- end }}
+{{- define "rollout-hub.name" -}}global-controller{{- end }}
 
-{{- define "hub.peers" -}}{{ include "hub.name" . }}-peers{{- end }}
-
-{{- define "hub.selector" -}}
-app.kubernetes.io/name: {{ include "hub.name" . }}
-{{- end }}
-
-{{- define "hub.labels" -}}
-{{ include "hub.selector" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/part-of: rollout
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
-{{- end }}
+{{- define "rollout-hub.peers" -}}{{ include "rollout-hub.name" . }}-peers{{- end }}
 
 {{- /* The agent image. Defaults to the registry path and tag of the controller image. */ -}}
-{{- define "hub.agentImage" -}}
+{{- define "rollout-hub.agentImage" -}}
 {{- if and .Values.image.digest (not (regexMatch "@sha256:[0-9a-f]{64}$" (.Values.agents.image | default ""))) -}}
 {{- fail "image.digest pins only the controller; set agents.image to REPOSITORY@sha256:DIGEST to pin the agent image too" -}}
 {{- end -}}
-{{- .Values.agents.image | default (printf "%s:%s" (regexReplaceAll "[^/]+$" .Values.image.repository "cluster-agent") (.Values.image.tag | default .Chart.AppVersion)) -}}
+{{- $default := printf "%s:%s" (regexReplaceAll "[^/]+$" .Values.image.repository "cluster-agent") (include "rollout-hub.tag" .) -}}
+{{- include "rollout-hub.mirrored" (list . (.Values.agents.image | default $default)) -}}
 {{- end }}
 
-{{- define "hub.image" -}}
-{{- if .Values.image.digest -}}
-{{ .Values.image.repository }}@{{ .Values.image.digest }}
-{{- else -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-{{- end }}
-{{- end }}
-
-{{- /* The default is repeated here because `helm upgrade --reuse-values` omits values that the installed chart lacks. */ -}}
-{{- define "hub.exposedPort" -}}
-{{- $port := int (.Values.dashboard.exposedPort | default 8082) -}}
+{{- define "rollout-hub.exposedPort" -}}
+{{- $port := int .Values.dashboard.exposedPort -}}
 {{- if has $port (list (int .Values.agents.port) (int .Values.operations.port) (int .Values.dashboard.port)) -}}
 {{- fail (printf "dashboard.exposedPort %d conflicts with another port of the pod; choose an unused port" $port) -}}
 {{- end -}}
@@ -41,36 +20,14 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
 {{- /* Checksum of the configuration, excluding the keys that the controller reloads. Any other change restarts the pods. */ -}}
-{{- define "hub.configChecksum" -}}
+{{- define "rollout-hub.configChecksum" -}}
 {{- $map := include (print .Template.BasePath "/configmap.yaml") . | fromYaml -}}
 {{- $config := omit (index $map.data "config.yaml" | fromYaml) "gates" "prometheus" "alerts" -}}
 {{- set $config "store" (omit $config.store "replicas") | toJson | sha256sum -}}
 {{- end }}
 
-{{- /* Metadata of every pod. `podLabels` cannot replace the labels that selectors use. */ -}}
-{{- define "hub.podMetadata" -}}
-{{- $name := dict "app.kubernetes.io/name" .name -}}
-labels:
-  {{- merge $name (include "hub.labels" .root | fromYaml) (.root.Values.podLabels | default dict) | toYaml | nindent 2 }}
-{{- with merge (.annotations | default dict) (.root.Values.podAnnotations | default dict) }}
-annotations:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- end }}
-
-{{- /* Scheduling and pull secrets of every pod. Each value in `overrides` replaces the top-level value. */ -}}
-{{- define "hub.podScheduling" -}}
-{{- $fields := dict -}}
-{{- range $key := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" -}}
-{{- with get ($.overrides | default dict) $key | default (get $.root.Values $key) -}}
-{{- $_ := set $fields $key (deepCopy .) -}}
-{{- end -}}
-{{- end -}}
-{{- merge $fields (dict "nodeSelector" (dict "kubernetes.io/os" "linux")) | toYaml -}}
-{{- end }}
-
 {{- /* The number of bytes in a quantity. The API server normalizes quantities, so 1024Mi comes back as 1Gi. */ -}}
-{{- define "hub.bytes" -}}
+{{- define "rollout-hub.bytes" -}}
 {{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 -}}
 {{- $factor := 1 -}}
 {{- range list "Ki" "Mi" "Gi" "Ti" "Pi" "Ei" -}}
@@ -82,12 +39,12 @@ annotations:
 {{- end }}
 
 {{- /* Fails before Helm changes anything if the upgrade would change the immutable volume claim template. */ -}}
-{{- define "hub.checkVolumeClaimTemplate" -}}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Values.namespace (include "hub.name" .) -}}
+{{- define "rollout-hub.checkVolumeClaimTemplate" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Values.namespace (include "rollout-hub.name" .) -}}
 {{- range dig "spec" "volumeClaimTemplates" list $installed -}}
 {{- $size := .spec.resources.requests.storage -}}
 {{- $class := .spec.storageClassName | default "" -}}
-{{- if ne (include "hub.bytes" $size) (include "hub.bytes" $.Values.store.size) -}}
+{{- if ne (include "rollout-hub.bytes" $size) (include "rollout-hub.bytes" $.Values.store.size) -}}
 {{- fail (printf "store.size is %v, but the installed StatefulSet has %v, and Kubernetes does not allow changing it. Set store.size=%v, or follow \"Expanding the volumes\" in docs/operations/store.md" $.Values.store.size $size $size) -}}
 {{- else if ne $class ($.Values.store.storageClassName | default "") -}}
 {{- fail (printf "store.storageClassName is %q, but the installed StatefulSet has %q, and Kubernetes does not allow changing it. Restore the value, or follow \"Changing the StorageClass\" in docs/operations/store.md" ($.Values.store.storageClassName | default "") $class) -}}
@@ -96,14 +53,14 @@ annotations:
 {{- end }}
 
 {{- /* The Secret with the proxy's secret. Empty unless `dashboard.login` is Proxy. */ -}}
-{{- define "hub.proxySecretName" -}}
+{{- define "rollout-hub.proxySecretName" -}}
 {{- if eq (.Values.dashboard.login | toString) "Proxy" -}}
 {{- required "dashboard.login=Proxy requires dashboard.proxySecretName, because any pod could bypass the proxy otherwise. See \"Using an authenticating proxy\" in docs/operations/dashboard.md" .Values.dashboard.proxySecretName -}}
 {{- end -}}
 {{- end }}
 
 {{- /* The type of a Service and the clients that its load balancer admits. Takes `agents.service` or `dashboard.service`. */ -}}
-{{- define "hub.serviceExposure" -}}
+{{- define "rollout-hub.serviceExposure" -}}
 {{- if and .loadBalancerSourceRanges (ne .type "LoadBalancer") -}}
 {{- fail (printf "loadBalancerSourceRanges has no effect on a Service of type %s; remove it or use type LoadBalancer" .type) -}}
 {{- end -}}
@@ -116,39 +73,33 @@ externalTrafficPolicy: {{ . }}
 {{- end }}
 {{- end }}
 
-{{- /* Pod spec of an auxiliary pod, which runs the agent image. The caller appends the container arguments. */ -}}
-{{- define "hub.auxiliaryPod" -}}
+{{- /* The template of a pod in rollout-members. Takes `root`, `name`, `extraArgs`, and in `tail` the YAML that ends its container. */ -}}
+{{- define "rollout-hub.auxiliaryPod" -}}
+{{- $values := .root.Values.remoteAgents -}}
+{{- $spec := printf "%s\n%s" (include "rollout-hub.auxiliaryPodSpec" .) .tail -}}
+{{- include "rollout-hub.podTemplate" (dict "root" .root "name" .name "spec" $spec "resources" $values.resources "extraArgs" .extraArgs "overrides" $values) -}}
+{{- end }}
+
+{{- define "rollout-hub.auxiliaryPodSpec" -}}
 serviceAccountName: {{ .name }}
-automountServiceAccountToken: true
-enableServiceLinks: false
 terminationGracePeriodSeconds: 15
-{{ include "hub.podScheduling" (dict "root" .root "overrides" .root.Values.remoteAgents) }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  seccompProfile:
-    type: RuntimeDefault
 topologySpreadConstraints:
 - topologyKey: kubernetes.io/hostname
   maxSkew: 1
   whenUnsatisfiable: ScheduleAnyway
-  labelSelector:
-    matchLabels:
-      app.kubernetes.io/name: {{ .name }}
 containers:
 - name: {{ .name }}
-  image: {{ include "hub.agentImage" .root | quote }}
-  imagePullPolicy: {{ .root.Values.image.pullPolicy }}
+  image: {{ include "rollout-hub.agentImage" .root | quote }}
   env:
   - name: POD_NAME
     valueFrom:
       fieldRef:
+        apiVersion: v1
         fieldPath: metadata.name
   - name: POD_IP
     valueFrom:
       fieldRef:
+        apiVersion: v1
         fieldPath: status.podIP
   {{- with .root.Values.traces.endpoint }}
   - name: OTEL_EXPORTER_OTLP_ENDPOINT
@@ -171,20 +122,13 @@ containers:
     periodSeconds: 5
     timeoutSeconds: 3
     failureThreshold: 2
-  resources:
-    {{- toYaml .root.Values.remoteAgents.resources | nindent 4 }}
-  securityContext:
-    allowPrivilegeEscalation: false
-    readOnlyRootFilesystem: true
-    capabilities:
-      drop: [ALL]
 {{- end }}
 
 {{- /*
 Validations that keep the account `who` from adding labels or annotations to a Secret or ConfigMap, except for the keys in
 `labels`. Other tools act on them: Helm reads any Secret with the label owner=helm as a release, and runs its hooks.
 */ -}}
-{{- define "hub.noNewMetadata" -}}
+{{- define "rollout-hub.noNewMetadata" -}}
 {{- $ignored := .root.Values.admission.ignoredMetadataKeys -}}
 - expression: >-
     !(request.resource.resource in ['configmaps', 'secrets'])
@@ -197,7 +141,7 @@ Validations that keep the account `who` from adding labels or annotations to a S
 {{- end }}
 
 {{- /* A validation of the conditions that an account writes. `variables.conditions` holds the old and the new list. */ -}}
-{{- define "hub.readableConditions" -}}
+{{- define "rollout-hub.readableConditions" -}}
 # A huge message, or a time outside the range of the controller's parser, would make the status unreadable.
 - expression: >-
     variables.conditions[1].all(item, item in variables.conditions[0]
@@ -205,17 +149,4 @@ Validations that keep the account `who` from adding labels or annotations to a S
     && item.lastTransitionTime.matches('^2[0-9]{3}-[0-9-]{5}T[0-9:]{8}Z$')))
   reason: Forbidden
   message: "a condition from {{ . }} must have a message of at most 1024 characters and a time in UTC"
-{{- end }}
-
-{{- /* The binding that enforces the ValidatingAdmissionPolicy `name`. */ -}}
-{{- define "hub.policyBinding" -}}
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ .name }}
-  labels:
-    {{- include "hub.labels" .root | nindent 4 }}
-spec:
-  policyName: {{ .name }}
-  validationActions: [Deny]
 {{- end }}

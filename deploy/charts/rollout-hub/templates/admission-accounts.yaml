@@ -1,10 +1,11 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- /* Policies that keep the ServiceAccounts on the hub from gaining each other's permissions. */ -}}
-{{- $name := include "hub.name" . }}
+{{- $name := include "rollout-hub.name" . }}
 {{- $account := printf "system:serviceaccount:%s:" .Values.namespace }}
 {{- /* rollout-system is always reserved: a member's default manifests would replace the policies of an agent there. */ -}}
 {{- $hubNamespaces := uniq (list .Values.namespace "rollout-system" "rollout-members" "rollout-enrollment") }}
 {{- $annotation := "rollout.example.com/controller-namespace" }}
-{{- $advice := printf "install the agent on the hub with kubectl clusterrollout enroll --agent-namespace=rollout-agent, or set namespace=rollout-agent and hub.namespace=%s in the rollout-member chart" .Values.namespace }}
+{{- $advice := printf "install the agent on the hub with kubectl clusterrollout enroll --agent-namespace=rollout-agent, or install the rollout-member chart into namespace rollout-agent with hub.namespace=%s" .Values.namespace }}
 {{- /* The policy below does not see an agent that was installed first. */ -}}
 {{- with lookup "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "" "cluster-agent" }}
 {{- $protected := dig "metadata" "annotations" $annotation "" . }}
@@ -21,7 +22,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-agent
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -31,6 +32,7 @@ spec:
     - apiGroups: ["", apps, rbac.authorization.k8s.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
+      scope: "*"
       resources: [serviceaccounts, daemonsets, roles, rolebindings, clusterroles, clusterrolebindings]
   matchConditions:
   # Removing a finalizer is an update.
@@ -56,7 +58,7 @@ spec:
     reason: Forbidden
     message: "the agent on the hub may not read logs in all namespaces; in the rollout-member chart, set failures.logLines=0, or set workloads.namespaces and no manifests.cluster.rules"
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-agent" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-agent" $name) "root" $) }}
 ---
 # Closes the indirect uses of the controller's create and patch permissions.
 apiVersion: admissionregistration.k8s.io/v1
@@ -64,7 +66,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-objects
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -72,6 +74,7 @@ spec:
     - apiGroups: ["", apiextensions.k8s.io, rollout.example.com]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
+      scope: "*"
       resources: [configmaps, secrets, customresourcedefinitions, clusterscoperollouts, memberclusters]
   matchConditions:
   - name: requested-by-controller
@@ -91,11 +94,11 @@ spec:
       ['configmaps/rollout-epoch', 'configmaps/rollout-join', 'secrets/rollout-member-ca', 'secrets/rollout-replica-ca']
     reason: Forbidden
     message: the controller may only write its two CA Secrets and the ConfigMaps rollout-epoch and rollout-join
-  {{- include "hub.noNewMetadata" (dict "who" "the controller" "labels" list "root" .) | nindent 2 }}
+  {{- include "rollout-hub.noNewMetadata" (dict "who" "the controller" "labels" list "root" .) | nindent 2 }}
   - expression: >-
       request.resource.resource != 'customresourcedefinitions' || (dyn(object).spec.group == 'rollout.example.com'
       && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == 'None'))
     reason: Forbidden
     message: the controller may only write CRDs of the group rollout.example.com, without a conversion webhook
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-objects" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-objects" $name) "root" $) }}

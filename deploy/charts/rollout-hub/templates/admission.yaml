@@ -1,12 +1,13 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- /*
 Authorization for rollouts and actions (rule 44). Users are granted verbs on the scopes that a rollout changes: the
 virtual resources "namespaces" and "kinds" in the group rollout.example.com. The CEL cost limit allows about 28
 authorizer checks per policy, so a rollout with more than $maxScopes scopes requires the verb on all scopes.
 */ -}}
-{{- $name := include "hub.name" . }}
+{{- $name := include "rollout-hub.name" . }}
 {{- $account := printf "system:serviceaccount:%s:" .Values.namespace }}
 {{- $maxScopes := 16 }}
-{{- define "hub.rolloutScopes" -}}
+{{- define "rollout-hub.rolloutScopes" -}}
 # Scopes of the old and the new payload. The scope of a cluster-scoped object is its kind. A rollout without a payload
 # belongs to the namespace in its annotation, or else to all namespaces, so that every rollout has a scope.
 {{- range $name, $object := dict "new" "object" "old" "oldObject" }}
@@ -27,7 +28,7 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
 - name: scopes
   expression: variables.newScopes + variables.oldScopes
 {{- end }}
-{{- define "hub.scopeVariables" -}}
+{{- define "rollout-hub.scopeVariables" -}}
 # CEL has no loops or sets, so deduplicate by unrolling: remainingN excludes the first N distinct scopes.
 - name: remaining0
   expression: variables.scopes
@@ -44,7 +45,7 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
     authorizer.group('rollout.example.com').resource('namespaces').name('*').check({{ .verb }}).allowed()
     && authorizer.group('rollout.example.com').resource('kinds').name('*').check({{ .verb }}).allowed()
 {{- end }}
-{{- define "hub.scopeValidations" }}
+{{- define "rollout-hub.scopeValidations" }}
 {{- range $i := until .maxScopes }}
 - expression: >-
     {{ $.exemption }}variables.remaining{{ $i }}.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com')
@@ -65,7 +66,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-deploy
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -73,6 +74,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
+      scope: "*"
       resources: [clusterscoperollouts]
   matchConditions:
   # The controller is restricted by the account policy below. kube-system controllers perform garbage collection.
@@ -81,12 +83,12 @@ spec:
       !(request.userInfo.username in ['{{ $account }}{{ .Values.serviceAccount.name }}', '{{ $account }}{{ $name }}-uninstall'])
       && !(has(request.userInfo.groups) && 'system:serviceaccounts:kube-system' in request.userInfo.groups)
   variables:
-  {{- include "hub.rolloutScopes" . | nindent 2 }}
-  {{- include "hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "'deploy'" "operation" "request.operation.lowerAscii() + ' rollout \"' + request.name + '\"'") | nindent 2 }}
+  {{- include "rollout-hub.rolloutScopes" . | nindent 2 }}
+  {{- include "rollout-hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "'deploy'" "operation" "request.operation.lowerAscii() + ' rollout \"' + request.name + '\"'") | nindent 2 }}
   validations:
-  {{- include "hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'deploy'" "exemption" "") | trim | nindent 2 }}
+  {{- include "rollout-hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'deploy'" "exemption" "") | trim | nindent 2 }}
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-deploy" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-deploy" $name) "root" $) }}
 ---
 # An action must name its creator, who needs the action's verb in every scope that the action lists. The controller
 # rejects an action whose scopes do not match the rollout.
@@ -95,7 +97,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-actions
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -103,6 +105,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [CREATE]
+      scope: "*"
       resources: [rolloutactions]
   variables:
   # An unknown action fails the lookup and is therefore denied.
@@ -117,7 +120,7 @@ spec:
       (has(object.spec.scopes) && has(object.spec.scopes.namespaces) ? object.spec.scopes.namespaces : []).map(item, 'namespaces/' + item)
       + (has(object.spec.scopes) && has(object.spec.scopes.kinds) ? object.spec.scopes.kinds : []).map(item, 'kinds/' + item)
   {{- $operation := "variables.verb + ' rollout \"' + object.spec.rollout.name + '\"'" }}
-  {{- include "hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "variables.verb" "operation" $operation) | nindent 2 }}
+  {{- include "rollout-hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "variables.verb" "operation" $operation) | nindent 2 }}
   validations:
   - expression: object.spec.user == request.userInfo.username
     reason: Forbidden
@@ -133,9 +136,9 @@ spec:
   - expression: variables.isAcceptHub || variables.scopes.size() > 0 || variables.allowedInAllScopes
     reason: Forbidden
     message: "spec.scopes is missing; create actions with kubectl clusterrollout, which sets it to the scopes of the rollout"
-  {{- include "hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "variables.verb" "exemption" "variables.isAcceptHub || ") | trim | nindent 2 }}
+  {{- include "rollout-hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "variables.verb" "exemption" "variables.isAcceptHub || ") | trim | nindent 2 }}
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-actions" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-actions" $name) "root" $) }}
 ---
 # The controller writes the status of every action and deletes old actions, so an action must stay small and deletable.
 {{- /* Enough for the annotation and field set that kubectl apply writes for an action with 100 namespaces. */}}
@@ -147,7 +150,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-action-metadata
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -155,6 +158,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
+      scope: "*"
       resources: [rolloutactions]
   variables:
   {{- range $field := list "labels" "annotations" }}
@@ -181,7 +185,7 @@ spec:
     reason: Forbidden
     message: "the labels, annotations and managedFields of an action may not exceed {{ div $maxMetadata 1024 }} KiB; remove some of them"
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-action-metadata" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-action-metadata" $name) "root" $) }}
 ---
 # A run keeps its approvals whatever happens to the steps (rule 9). This policy protects the approvals of later runs: a
 # change that would weaken them requires the approve verb.
@@ -190,7 +194,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-approval
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -198,6 +202,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [UPDATE, DELETE]
+      scope: "*"
       resources: [clusterscoperollouts]
   matchConditions:
   # kube-system controllers perform garbage collection.
@@ -231,7 +236,7 @@ spec:
     expression: >-
       !has(object.metadata.ownerReferences) || (has(oldObject.metadata.ownerReferences)
       && object.metadata.ownerReferences.all(owner, owner in oldObject.metadata.ownerReferences))
-  {{- include "hub.rolloutScopes" . | nindent 2 }}
+  {{- include "rollout-hub.rolloutScopes" . | nindent 2 }}
   # Otherwise a user could move the rollout to a scope in which the user may approve, remove the approvals there, and
   # move it back.
   - name: scopesPreserved
@@ -248,11 +253,11 @@ spec:
   - name: approvalsPreserved
     expression: variables.change == ''
   {{- $operation := "variables.change + ' rollout \"' + oldObject.metadata.name + '\", which has steps with \"approval: Required\"'" }}
-  {{- include "hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "'approve'" "operation" $operation) | nindent 2 }}
+  {{- include "rollout-hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "'approve'" "operation" $operation) | nindent 2 }}
   validations:
-  {{- include "hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'approve'" "exemption" "variables.approvalsPreserved || ") | trim | nindent 2 }}
+  {{- include "rollout-hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'approve'" "exemption" "variables.approvalsPreserved || ") | trim | nindent 2 }}
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-approval" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-approval" $name) "root" $) }}
 ---
 # The controller cannot change a spec, so a stolen controller token cannot start a rollout.
 apiVersion: admissionregistration.k8s.io/v1
@@ -260,7 +265,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-account
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -268,6 +273,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [UPDATE]
+      scope: "*"
       resources: [clusterscoperollouts, memberclusters]
   matchConditions:
   - name: requested-by-controller
@@ -277,4 +283,4 @@ spec:
     reason: Forbidden
     message: "the controller's ServiceAccount may only change metadata and status, not the spec"
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-account" $name) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-account" $name) "root" $) }}

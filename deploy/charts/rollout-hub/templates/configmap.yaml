@@ -1,23 +1,24 @@
-{{- $name := include "hub.name" . }}
+{{- include "rollout-hub.completeValues" . -}}
+{{- $name := include "rollout-hub.name" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 data:
   # The replica ID is not set here. Each pod passes its own name with --id.
   config.yaml: |
     dataDir: /var/lib/global-controller/store
     hub:
-      namespace: {{ .Values.namespace }}
-      member: {{ .Values.hubMember | default "hub" }}
+      namespace: {{ quote .Values.namespace }}
+      member: {{ .Values.hubMember | quote }}
     listen:
       agents: "0.0.0.0:{{ .Values.agents.port }}"
       dashboard: "127.0.0.1:{{ .Values.dashboard.port }}"
       {{- if .Values.dashboard.exposed }}
-      exposed: "0.0.0.0:{{ include "hub.exposedPort" . }}"
+      exposed: "0.0.0.0:{{ include "rollout-hub.exposedPort" . }}"
       {{- end }}
       operations: "0.0.0.0:{{ .Values.operations.port }}"
     {{- if .Values.tls.secretSuffix }}
@@ -29,7 +30,7 @@ data:
       {{- with .Values.agents.address }}
       address: {{ . | quote }}
       {{- end }}
-      agentImage: {{ include "hub.agentImage" . | quote }}
+      agentImage: {{ include "rollout-hub.agentImage" . | quote }}
     {{- end }}
     store:
       cluster: {{ .Values.store.cluster | quote }}
@@ -38,14 +39,14 @@ data:
       {{- range $index := until (int .Values.replicaCount) }}
       - id: {{ $name }}-{{ $index }}
         number: {{ add1 $index }}
-        url: "https://{{ $name }}-{{ $index }}.{{ include "hub.peers" $ }}.{{ $.Values.namespace }}.svc:{{ $.Values.agents.port }}"
+        url: "https://{{ $name }}-{{ $index }}.{{ include "rollout-hub.peers" $ }}.{{ $.Values.namespace }}.svc:{{ $.Values.agents.port }}"
       {{- end }}
       {{- with .Values.store.history }}
       history:
         days: {{ .days }}
         detailDays: {{ .detailDays }}
         {{- with .maxMebibytes }}
-        maxMebibytes: {{ . }}
+        maxMebibytes: {{ int . }}
         {{- end }}
       {{- end }}
       {{- with .Values.store.etcd }}
@@ -63,7 +64,7 @@ data:
       {{- end }}
     dashboard:
       login: {{ .Values.dashboard.login }}
-      {{- if include "hub.proxySecretName" . }}
+      {{- if include "rollout-hub.proxySecretName" . }}
       proxySecretFile: /etc/global-controller/proxy/secret
       {{- end }}
     operations:

@@ -1,3 +1,4 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- if not .Values.tls.secretSuffix }}
 # Holds one ServiceAccount per pending enrollment, whose token is valid once. Permission to create tokens in this
 # namespace allows enrolling clusters and nothing else.
@@ -6,15 +7,15 @@ kind: Namespace
 metadata:
   name: rollout-enrollment
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
   namespace: rollout-enrollment
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [serviceaccounts]
@@ -23,16 +24,16 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
   namespace: rollout-enrollment
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
 subjects:
 - kind: ServiceAccount
-  name: {{ .Values.serviceAccount.name }}
-  namespace: {{ .Values.namespace }}
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
 {{- end }}

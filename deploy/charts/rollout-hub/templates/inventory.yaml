@@ -1,8 +1,9 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- /* The inventory importer creates MemberClusters for clusters that other systems have registered on the hub. */ -}}
 {{- if .Values.inventory.from }}
 {{- $name := "cluster-inventory" }}
 {{- $namespace := "rollout-members" }}
-{{- $hubMember := .Values.hubMember | default "hub" }}
+{{- $hubMember := .Values.hubMember }}
 {{- $kinds := dict
   "kubefed" (dict "group" "core.kubefed.io" "resource" "kubefedclusters")
   "cluster-profile" (dict "group" "multicluster.x-k8s.io" "resource" "clusterprofiles")
@@ -20,7 +21,11 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
+  {{- with .Values.remoteAgents.serviceAccount.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -28,7 +33,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [rollout.example.com]
   resources: [memberclusters]
@@ -53,7 +58,7 @@ kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -71,7 +76,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [secrets]
@@ -83,7 +88,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -99,9 +104,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}-credentials
-  namespace: {{ . }}
+  namespace: {{ quote . }}
   labels:
-    {{- include "hub.labels" $ | nindent 4 }}
+    {{- include "rollout-hub.labels" $ | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [secrets]
@@ -111,9 +116,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}-credentials
-  namespace: {{ . }}
+  namespace: {{ quote . }}
   labels:
-    {{- include "hub.labels" $ | nindent 4 }}
+    {{- include "rollout-hub.labels" $ | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -132,7 +137,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-secrets
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -140,6 +145,7 @@ spec:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE, UPDATE]
+      scope: "*"
       resources: [secrets]
   matchConditions:
   - name: requested-by-importer
@@ -155,7 +161,7 @@ spec:
     reason: Forbidden
     message: "the inventory importer may only write Opaque Secrets named member-NAME with the label rollout.example.com/inventory"
   {{- $labels := list "rollout.example.com/inventory" "rollout.example.com/kubeconfig" }}
-  {{- include "hub.noNewMetadata" (dict "who" "the inventory importer" "labels" $labels "root" .) | nindent 2 }}
+  {{- include "rollout-hub.noNewMetadata" (dict "who" "the inventory importer" "labels" $labels "root" .) | nindent 2 }}
 ---
 # Restricts the importer to the members that it created or that an operator handed over.
 apiVersion: admissionregistration.k8s.io/v1
@@ -163,7 +169,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-members
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -171,6 +177,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
+      scope: "*"
       resources: [memberclusters, memberclusters/status]
   matchConditions:
   - name: requested-by-importer
@@ -230,10 +237,10 @@ spec:
       || (item in variables.conditions[0] && item in variables.conditions[1])))
     reason: Forbidden
     message: "the inventory importer may only set the NameConflict condition, and the Listed condition of its own members"
-  {{- include "hub.readableConditions" "the inventory importer" | nindent 2 }}
+  {{- include "rollout-hub.readableConditions" "the inventory importer" | nindent 2 }}
 {{- range list "secrets" "members" }}
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-%s" $name .) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-%s" $name .) "root" $) }}
 {{- end }}
 ---
 apiVersion: apps/v1
@@ -242,7 +249,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   # A second replica would only repeat the same writes.
   replicas: 1
@@ -250,18 +257,19 @@ spec:
     matchLabels:
       app.kubernetes.io/name: {{ $name }}
   template:
-    metadata:
-      {{- include "hub.podMetadata" (dict "name" $name "root" .) | nindent 6 }}
-    spec:
-      {{- include "hub.auxiliaryPod" (dict "name" $name "root" .) | nindent 6 }}
-        args:
-        - inventory
-        - --from={{ join "," .Values.inventory.from }}
-        - --namespaces={{ join "," .Values.inventory.namespaces }}
-        {{- if ne $hubMember "hub" }}
-        - --hub-member={{ $hubMember }}
-        {{- end }}
-        - --address=$(POD_IP)
-        - --operations=0.0.0.0:{{ .Values.operations.port }}
-        - --log-format={{ .Values.log.format }}
+    {{- $tail := include "rollout-hub.inventoryArguments" . }}
+    {{- include "rollout-hub.auxiliaryPod" (dict "root" . "name" $name "tail" $tail "extraArgs" .Values.inventory.extraArgs) | nindent 4 }}
+{{- end }}
+
+{{- define "rollout-hub.inventoryArguments" }}
+  args:
+  - inventory
+  - --from={{ join "," .Values.inventory.from }}
+  - --namespaces={{ join "," .Values.inventory.namespaces }}
+  {{- if ne .Values.hubMember "hub" }}
+  - --hub-member={{ .Values.hubMember }}
+  {{- end }}
+  - --address=$(POD_IP)
+  - --operations=0.0.0.0:{{ .Values.operations.port }}
+  - --log-format={{ .Values.log.format }}
 {{- end }}

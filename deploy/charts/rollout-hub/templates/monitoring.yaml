@@ -1,19 +1,17 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- with .Values.monitoring }}
 {{- if .enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "hub.name" $ }}
-  namespace: {{ $.Values.namespace }}
+  name: {{ include "rollout-hub.name" $ }}
+  namespace: {{ quote $.Values.namespace }}
   labels:
-    {{- include "hub.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rollout-hub.labelsWith" (list $ .labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:
-      {{- include "hub.selector" $ | nindent 6 }}
+      {{- include "rollout-hub.selector" $ | nindent 6 }}
   endpoints:
   - port: operations
     # Prometheus needs RBAC permission to scrape /metrics. See docs/operations/monitoring.md.
@@ -24,12 +22,9 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: cluster-agent-remote
-  namespace: {{ $.Values.namespace }}
+  namespace: {{ quote $.Values.namespace }}
   labels:
-    {{- include "hub.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rollout-hub.labelsWith" (list $ .labels) | nindent 4 }}
 spec:
   namespaceSelector:
     matchNames: [rollout-members]
@@ -43,13 +38,10 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "hub.name" $ }}
-  namespace: {{ $.Values.namespace }}
+  name: {{ include "rollout-hub.name" $ }}
+  namespace: {{ quote $.Values.namespace }}
   labels:
-    {{- include "hub.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rollout-hub.labelsWith" (list $ .labels) | nindent 4 }}
 spec:
   groups:
   {{- $files := list "files/rules.yaml" }}
@@ -64,11 +56,10 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "hub.name" $ }}-grafana-dashboard
-  namespace: {{ $.Values.namespace }}
+  name: {{ include "rollout-hub.name" $ }}-grafana-dashboard
+  namespace: {{ quote $.Values.namespace }}
   labels:
-    {{- include "hub.labels" $ | nindent 4 }}
-    grafana_dashboard: "1"
+    {{- include "rollout-hub.labelsWith" (list $ (dict "grafana_dashboard" "1")) | nindent 4 }}
 data:
   rollouts.json: |
     {{- $.Files.Get "files/dashboard.json" | nindent 4 }}

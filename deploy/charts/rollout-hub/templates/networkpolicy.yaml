@@ -1,23 +1,24 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- if .Values.networkPolicy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "hub.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   podSelector:
     matchLabels:
-      {{- include "hub.selector" . | nindent 6 }}
+      {{- include "rollout-hub.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
   - ports:
-    - port: agents
-    - port: operations
+    - {port: agents, protocol: TCP}
+    - {port: operations, protocol: TCP}
   {{- if .Values.dashboard.exposed }}
   - ports:
-    - port: dashboard
+    - {port: dashboard, protocol: TCP}
     {{- with .Values.networkPolicy.dashboardFrom }}
     from:
       {{- toYaml . | nindent 4 }}

@@ -1,12 +1,13 @@
+{{- include "rollout-hub.completeValues" . -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "hub.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable }}
   selector:
     matchLabels:
-      {{- include "hub.selector" . | nindent 6 }}
+      {{- include "rollout-hub.selector" . | nindent 6 }}

@@ -1,9 +1,10 @@
+{{- include "rollout-hub.completeValues" . -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 # patch manages finalizers. An admission policy denies spec changes.
 - apiGroups: [rollout.example.com]
@@ -13,7 +14,7 @@ rules:
   resources: [clusterscoperollouts/status]
   verbs: [patch]
 # patch sets the label rollout.example.com/member, which lets a selector match all members.
-# It also sets the annotation rollout.example.com/enrolled-at.
+# It also sets the annotations rollout.example.com/enrolled-at and rollout.example.com/binding.
 - apiGroups: [rollout.example.com]
   resources: [memberclusters]
   verbs: [get, list, watch, patch]
@@ -45,25 +46,25 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
 subjects:
 - kind: ServiceAccount
-  name: {{ .Values.serviceAccount.name }}
-  namespace: {{ .Values.namespace }}
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "hub.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 # rollout-epoch records the store's highest epoch, so that a rebuilt store starts at a higher one, and a marker that
 # reveals a restored hub. rollout-join publishes the hub address and CA bundle for enrollment.
@@ -78,7 +79,7 @@ rules:
 # Store membership follows the StatefulSet's replica count.
 - apiGroups: [apps]
   resources: [statefulsets/scale]
-  resourceNames: [{{ include "hub.name" . }}]
+  resourceNames: [{{ include "rollout-hub.name" . }}]
   verbs: [get]
 {{- if not .Values.tls.secretSuffix }}
 # The replica and member CAs, including their private keys.
@@ -108,27 +109,27 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "hub.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}
 subjects:
 - kind: ServiceAccount
-  name: {{ .Values.serviceAccount.name }}
-  namespace: {{ .Values.namespace }}
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
 ---
-# Kubernetes stores Events for cluster-scoped objects in the default namespace.
+# Kubernetes stores Events for cluster-scoped objects in the default namespace, which may also be the controller's.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}-events
   namespace: default
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
@@ -137,15 +138,47 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}-events
   namespace: default
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ include "hub.name" . }}
+  name: {{ include "rollout-hub.name" . }}-events
 subjects:
 - kind: ServiceAccount
-  name: {{ .Values.serviceAccount.name }}
-  namespace: {{ .Values.namespace }}
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
+{{- with .Values.discovery.groups }}
+---
+# The kubectl plugin finds the controller's namespace in the controller's ClusterRoleBinding, which no tenant can write.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ include "rollout-hub.name" $ }}-discovery
+  labels:
+    {{- include "rollout-hub.labels" $ | nindent 4 }}
+rules:
+- apiGroups: [rbac.authorization.k8s.io]
+  resources: [clusterrolebindings]
+  resourceNames: [{{ include "rollout-hub.name" $ }}]
+  verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ include "rollout-hub.name" $ }}-discovery
+  labels:
+    {{- include "rollout-hub.labels" $ | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ include "rollout-hub.name" $ }}-discovery
+subjects:
+{{- range . }}
+- apiGroup: rbac.authorization.k8s.io
+  kind: Group
+  name: {{ quote . }}
+{{- end }}
+{{- end }}

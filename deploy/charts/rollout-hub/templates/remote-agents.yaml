@@ -1,3 +1,4 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- /* Remote agents manage agentless members, using kubeconfigs from Secrets in their namespace. */ -}}
 {{- $name := "cluster-agent-remote" }}
 {{- $namespace := "rollout-members" }}
@@ -8,8 +9,7 @@ kind: Namespace
 metadata:
   name: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
-    pod-security.kubernetes.io/enforce: restricted
+    {{- include "rollout-hub.labelsWith" (list . (dict "pod-security.kubernetes.io/enforce" "restricted")) | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
 ---
@@ -19,7 +19,11 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
+  {{- with .Values.remoteAgents.serviceAccount.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -27,7 +31,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [rollout.example.com]
   resources: [memberclusters]
@@ -42,7 +46,7 @@ kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -58,7 +62,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [secrets]
@@ -79,7 +83,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -94,9 +98,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [configmaps]
@@ -107,9 +111,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -126,7 +130,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-status
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -134,6 +138,7 @@ spec:
     - apiGroups: [rollout.example.com]
       apiVersions: ["*"]
       operations: [UPDATE]
+      scope: "*"
       resources: [memberclusters/status]
   matchConditions:
   - name: requested-by-remote-agent
@@ -151,7 +156,7 @@ spec:
       || (item in variables.conditions[0] && item in variables.conditions[1])))
     reason: Forbidden
     message: a remote agent may only set the Connected condition of agentless members
-  {{- include "hub.readableConditions" "a remote agent" | nindent 2 }}
+  {{- include "rollout-hub.readableConditions" "a remote agent" | nindent 2 }}
 ---
 # A token for the API server would let a stolen token outlive its pod.
 apiVersion: admissionregistration.k8s.io/v1
@@ -159,7 +164,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-tokens
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -167,6 +172,7 @@ spec:
     - apiGroups: [""]
       apiVersions: [v1]
       operations: [CREATE]
+      scope: "*"
       resources: [serviceaccounts/token]
   matchConditions:
   - name: requested-by-remote-agent
@@ -178,7 +184,7 @@ spec:
     message: a remote agent may only request tokens for the audience rollout.example.com/enrollment that expire after 600 seconds
 {{- range list "status" "tokens" }}
 ---
-{{ include "hub.policyBinding" (dict "name" (printf "%s-%s" $name .) "root" $) }}
+{{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-%s" $name .) "root" $) }}
 {{- end }}
 {{- if .Values.remoteAgents.replicas }}
 ---
@@ -188,7 +194,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   # Agentless members cannot roll back without a remote agent. A node drain is not blocked, even with one replica.
   maxUnavailable: 1
@@ -203,46 +209,47 @@ metadata:
   name: {{ $name }}
   namespace: {{ $namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.remoteAgents.replicas }}
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ $name }}
   template:
-    metadata:
-      {{- include "hub.podMetadata" (dict "name" $name "root" .) | nindent 6 }}
-    spec:
-      {{- include "hub.auxiliaryPod" (dict "name" $name "root" .) | nindent 6 }}
-        args:
-        - remote
-        - --hub=https://{{ include "hub.name" . }}.{{ .Values.namespace }}.svc:{{ .Values.agents.port }}
-        - --controller-namespace={{ .Values.namespace }}
-        - --identity=$(POD_NAME)
-        - --address=$(POD_IP)
-        - --operations=0.0.0.0:{{ .Values.operations.port }}
-        - --log-format={{ .Values.log.format }}
-        {{- with .Values.remoteAgents.workloadNamespaces }}
-        - --workload-namespaces={{ join "," . }}
-        {{- end }}
-        - {{ printf "--manifests=%s" (toJson .Values.remoteAgents.manifests) | squote }}
-        {{- if not .Values.remoteAgents.deleteStuckPods }}
-        - --keep-stuck-pods
-        {{- end }}
-        - --member-memory-mib={{ .Values.remoteAgents.memberMemoryMiB }}
-        {{- with .Values.remoteAgents.logLines }}
-        - --failure-log-lines={{ . }}
-        {{- end }}
-        {{- if .Values.tls.secretSuffix }}
-        - --tls-dir=/etc/cluster-agent/tls
-        volumeMounts:
-        - name: tls
-          mountPath: /etc/cluster-agent/tls
-          readOnly: true
-      volumes:
-      - name: tls
-        secret:
-          secretName: {{ $name }}-{{ .Values.tls.secretSuffix }}
-          defaultMode: 288 # 0440 in decimal, because YAML 1.2 does not parse 0440 as octal
-        {{- end }}
+    {{- $tail := include "rollout-hub.remoteAgentArguments" . }}
+    {{- include "rollout-hub.auxiliaryPod" (dict "root" . "name" $name "tail" $tail "extraArgs" .Values.remoteAgents.extraArgs) | nindent 4 }}
+{{- end }}
+
+{{- define "rollout-hub.remoteAgentArguments" }}
+  args:
+  - remote
+  - --hub=https://{{ include "rollout-hub.name" . }}.{{ .Values.namespace }}.svc:{{ .Values.agents.port }}
+  - --controller-namespace={{ .Values.namespace }}
+  - --identity=$(POD_NAME)
+  - --address=$(POD_IP)
+  - --operations=0.0.0.0:{{ .Values.operations.port }}
+  - --log-format={{ .Values.log.format }}
+  {{- with .Values.remoteAgents.workloadNamespaces }}
+  - --workload-namespaces={{ join "," . }}
+  {{- end }}
+  - {{ printf "--manifests=%s" (toJson .Values.remoteAgents.manifests) | squote }}
+  {{- if not .Values.remoteAgents.deleteStuckPods }}
+  - --keep-stuck-pods
+  {{- end }}
+  - --member-memory-mib={{ .Values.remoteAgents.memberMemoryMiB }}
+  {{- with .Values.remoteAgents.logLines }}
+  - --failure-log-lines={{ . }}
+  {{- end }}
+  {{- if .Values.tls.secretSuffix }}
+  - --tls-dir=/etc/cluster-agent/tls
+  volumeMounts:
+  - name: tls
+    mountPath: /etc/cluster-agent/tls
+    readOnly: true
+volumes:
+- name: tls
+  secret:
+    secretName: cluster-agent-remote-{{ .Values.tls.secretSuffix }}
+    defaultMode: 288 # 0440 in decimal, because YAML 1.2 does not parse 0440 as octal
+  {{- end }}
 {{- end }}

@@ -1,16 +1,17 @@
+{{- include "rollout-hub.completeValues" . -}}
 # Headless Service for peer discovery. It publishes unready pods, because a replica needs its peers to become ready.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "hub.peers" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.peers" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    {{- include "hub.selector" . | nindent 4 }}
+    {{- include "rollout-hub.selector" . | nindent 4 }}
   ports:
   - name: agents
     port: {{ .Values.agents.port }}
@@ -22,18 +23,18 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "hub.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
   {{- with .Values.agents.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  {{- include "hub.serviceExposure" .Values.agents.service | nindent 2 }}
+  {{- include "rollout-hub.serviceExposure" .Values.agents.service | nindent 2 }}
   selector:
-    {{- include "hub.selector" . | nindent 4 }}
+    {{- include "rollout-hub.selector" . | nindent 4 }}
   ports:
   - name: agents
     port: {{ .Values.agents.port }}
@@ -43,18 +44,18 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "hub.name" . }}-dashboard
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-hub.name" . }}-dashboard
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "hub.labels" . | nindent 4 }}
+    {{- include "rollout-hub.labels" . | nindent 4 }}
   {{- with .Values.dashboard.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  {{- include "hub.serviceExposure" .Values.dashboard.service | nindent 2 }}
+  {{- include "rollout-hub.serviceExposure" .Values.dashboard.service | nindent 2 }}
   selector:
-    {{- include "hub.selector" . | nindent 4 }}
+    {{- include "rollout-hub.selector" . | nindent 4 }}
   ports:
   - name: http
     port: {{ .Values.dashboard.service.port }}

@@ -1,35 +1,34 @@
+{{- include "rollout-hub.completeValues" . -}}
 {{- /*
 Post-delete hook that removes the controller's finalizers, which would otherwise block the deletion of rollouts.
 
 Tools that apply the output of `helm template` may ignore hook annotations. `lookup` finds nothing there, so by default
 they get neither the Job nor its permissions. A Job that is applied anyway does nothing while the controller exists.
 */ -}}
-{{- $name := printf "%s-uninstall" (include "hub.name" .) }}
-{{- $values := .Values.uninstall | default dict }}
-{{- $hook := $values.hook | default "Auto" }}
-{{- define "hub.postDeleteHook" -}}
-helm.sh/hook: post-delete
-helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- $name := printf "%s-uninstall" (include "rollout-hub.name" .) }}
+{{- $hook := .Values.uninstall.hook }}
+{{- /* Takes the root context and the hook's weight. */}}
+{{- define "rollout-hub.postDeleteHook" -}}
+labels:
+  {{- include "rollout-hub.labels" (first .) | nindent 2 }}
+annotations:
+  helm.sh/hook: post-delete
+  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  helm.sh/hook-weight: {{ last . | quote }}
 {{- end }}
 {{- if or (eq $hook "Always") (and (eq $hook "Auto") (lookup "v1" "Namespace" "" "kube-system")) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
-  labels:
-    app.kubernetes.io/part-of: rollout
-  annotations:
-    {{- include "hub.postDeleteHook" . | nindent 4 }}
-    helm.sh/hook-weight: "-1"
+  namespace: {{ quote .Values.namespace }}
+  {{- include "rollout-hub.postDeleteHook" (list . -1) | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $name }}
-  annotations:
-    {{- include "hub.postDeleteHook" . | nindent 4 }}
-    helm.sh/hook-weight: "-1"
+  {{- include "rollout-hub.postDeleteHook" (list . -1) | nindent 2 }}
 rules:
 - apiGroups: [rollout.example.com]
   resources: [clusterscoperollouts]
@@ -39,9 +38,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}
-  annotations:
-    {{- include "hub.postDeleteHook" . | nindent 4 }}
-    helm.sh/hook-weight: "-1"
+  {{- include "rollout-hub.postDeleteHook" (list . -1) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -49,20 +46,18 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
+  namespace: {{ quote .Values.namespace }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
-  annotations:
-    {{- include "hub.postDeleteHook" . | nindent 4 }}
-    helm.sh/hook-weight: "-1"
+  namespace: {{ quote .Values.namespace }}
+  {{- include "rollout-hub.postDeleteHook" (list . -1) | nindent 2 }}
 rules:
 - apiGroups: [apps]
   resources: [statefulsets]
-  resourceNames: [{{ include "hub.name" . }}]
+  resourceNames: [{{ include "rollout-hub.name" . }}]
   verbs: [get]
 - apiGroups: [""]
   resources: [pods]
@@ -72,10 +67,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
-  annotations:
-    {{- include "hub.postDeleteHook" . | nindent 4 }}
-    helm.sh/hook-weight: "-1"
+  namespace: {{ quote .Values.namespace }}
+  {{- include "rollout-hub.postDeleteHook" (list . -1) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -83,43 +76,29 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
+  namespace: {{ quote .Values.namespace }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.namespace }}
-  annotations:
-    {{- include "hub.postDeleteHook" . | nindent 4 }}
+  namespace: {{ quote .Values.namespace }}
+  {{- include "rollout-hub.postDeleteHook" (list . 0) | nindent 2 }}
 spec:
   backoffLimit: 3
   activeDeadlineSeconds: 300
   ttlSecondsAfterFinished: 3600
   template:
-    metadata:
-      {{- include "hub.podMetadata" (dict "name" $name "root" .) | nindent 6 }}
-    spec:
-      serviceAccountName: {{ $name }}
-      automountServiceAccountToken: true
-      restartPolicy: Never
-      {{- include "hub.podScheduling" (dict "root" .) | nindent 6 }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
-      containers:
-      - name: uninstall
-        image: {{ include "hub.image" . | quote }}
-        imagePullPolicy: {{ .Values.image.pullPolicy }}
-        args: [uninstall, --namespace={{ .Values.namespace }}]
-        resources:
-          {{- toYaml ($values.resources | default .Values.resources) | nindent 10 }}
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities:
-            drop: [ALL]
+    {{- $spec := include "rollout-hub.uninstallPodSpec" . }}
+    {{- $resources := .Values.uninstall.resources | default .Values.resources }}
+    {{- include "rollout-hub.podTemplate" (dict "root" . "name" $name "spec" $spec "resources" $resources "overrides" .Values.uninstall) | nindent 4 }}
+{{- end }}
+
+{{- define "rollout-hub.uninstallPodSpec" -}}
+serviceAccountName: {{ include "rollout-hub.name" . }}-uninstall
+restartPolicy: Never
+containers:
+- name: uninstall
+  image: {{ include "rollout-hub.image" . | quote }}
+  args: [uninstall, --namespace={{ .Values.namespace }}]
 {{- end }}

@@ -1,8 +1,9 @@
+{{- include "rollout-member.completeValues" . -}}
 {{- /*
 RBAC cannot restrict create by name, exclude a namespace, or restrict a patch to certain fields. These policies do, so
 that a stolen agent token is worth no more than the values allow. They must compile on Kubernetes 1.30.
 */ -}}
-{{- $name := include "member.name" . }}
+{{- $name := include "rollout-member.name" . }}
 {{- /*
 The policies' names end with the agent's namespace. If a member's manifests are applied to the hub by mistake, the hub
 cannot reject their policies, which must therefore not replace those of the hub's agent.
@@ -15,18 +16,18 @@ cannot reject their policies, which must therefore not replace those of the hub'
 {{- end }}
 {{- $listedNamespaces = append $listedNamespaces .namespace }}
 {{- end }}
-{{- $hubNamespaces := append $fixedHubNamespaces (include "member.hubNamespace" .) }}
-{{- if ne .Values.namespace (include "member.controllerNamespace" .) }}
-{{- $hubNamespaces = append $hubNamespaces (include "member.controllerNamespace" .) }}
+{{- $hubNamespaces := append $fixedHubNamespaces (include "rollout-member.hubNamespace" .) }}
+{{- if ne .Values.namespace (include "rollout-member.controllerNamespace" .) }}
+{{- $hubNamespaces = append $hubNamespaces (include "rollout-member.controllerNamespace" .) }}
 {{- end }}
 {{- range $listedNamespaces }}
 {{- if has . $hubNamespaces }}
-{{- fail (printf "namespace %q is reserved for the hub's components; on the hub, set namespace=rollout-agent, and do not list %q in workloads.namespaces or manifests.namespaced" . .) }}
+{{- fail (printf "namespace %q is reserved for the hub's components; on the hub, install the chart into namespace rollout-agent, and do not list %q in workloads.namespaces or manifests.namespaced" . .) }}
 {{- end }}
 {{- end }}
 
 {{- /* A CEL list of the resources that rules name, each as GROUP/RESOURCE. */ -}}
-{{- define "member.resourceList" -}}
+{{- define "rollout-member.resourceList" -}}
 {{- $all := list }}
 {{- range $rule := . }}
 {{- range $group := $rule.apiGroups }}
@@ -39,12 +40,12 @@ cannot reject their policies, which must therefore not replace those of the hub'
 {{- end }}
 
 {{- /* True if two maps are equal, apart from the keys in the CEL list `except`. */ -}}
-{{- define "member.equalExcept" -}}
+{{- define "rollout-member.equalExcept" -}}
 {{ .a }}.all(key, key in {{ .except }} || (key in {{ .b }} && {{ .a }}[key] == {{ .b }}[key])) && {{ .b }}.all(key, key in {{ .except }} || key in {{ .a }})
 {{- end }}
 
 {{- /* The match condition and the variables that both policies share. */ -}}
-{{- define "member.agentRequest" -}}
+{{- define "rollout-member.agentRequest" -}}
 matchConditions:
 - name: requested-by-agent
   expression: request.userInfo.username == 'system:serviceaccount:{{ .Values.namespace }}:{{ .Values.serviceAccount.name }}'
@@ -54,15 +55,16 @@ variables:
 # A Namespace object counts as part of that namespace.
 - name: target
   expression: "variables.resource == '/namespaces' ? variables.objectName : has(request.namespace) ? request.namespace : ''"
-- {name: inAgentNamespace, expression: "variables.target == '{{ .Values.namespace }}'"}
+# Only the match condition names the agent's namespace, so that the Kustomize base can follow an overlay.
+- {name: inAgentNamespace, expression: "variables.target == request.userInfo.username.split(':')[2]"}
 # True if a manifests rule names this resource in this namespace. Cluster rules do not extend to kube-system.
 - name: manifestsEnabled
   expression: >-
     !variables.inAgentNamespace && (
     {{- range .Values.manifests.namespaced }}
-    (variables.target == '{{ .namespace }}' && variables.resource in {{ include "member.resourceList" .rules }}) ||
+    (variables.target == '{{ .namespace }}' && variables.resource in {{ include "rollout-member.resourceList" .rules }}) ||
     {{- end }}
-    (variables.target != 'kube-system' && variables.resource in {{ include "member.resourceList" .Values.manifests.cluster.rules }}))
+    (variables.target != 'kube-system' && variables.resource in {{ include "rollout-member.resourceList" .Values.manifests.cluster.rules }}))
 {{- range $field := list "labels" "annotations" }}
 - name: old{{ title $field }}
   expression: "oldObject != null && has(oldObject.metadata.{{ $field }}) ? dyn(oldObject.metadata.{{ $field }}) : dyn({})"
@@ -79,20 +81,8 @@ variables:
 # Other controllers act on labels and annotations, for example by copying another Secret into the annotated one.
 - name: labelsAndAnnotationsUnchanged
   expression: >-
-    {{ include "member.equalExcept" (dict "a" "variables.oldLabels" "b" "variables.newLabels" "except" $ignored) }}
-    && {{ include "member.equalExcept" (dict "a" "variables.oldAnnotations" "b" "variables.newAnnotations" "except" (printf "(variables.ownAnnotations + %s)" $ignored)) }}
-{{- end }}
-
-{{- define "member.policyBinding" -}}
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ .name }}
-  labels:
-    {{- include "member.labels" .root | nindent 4 }}
-spec:
-  policyName: {{ .name }}
-  validationActions: [Deny]
+    {{ include "rollout-member.equalExcept" (dict "a" "variables.oldLabels" "b" "variables.newLabels" "except" $ignored) }}
+    && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldAnnotations" "b" "variables.newAnnotations" "except" (printf "(variables.ownAnnotations + %s)" $ignored)) }}
 {{- end }}
 # Restricts which objects the agent can write.
 apiVersion: admissionregistration.k8s.io/v1
@@ -100,7 +90,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-scope-{{ .Values.namespace }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -110,6 +100,7 @@ spec:
     {{- $builtIn := list
       (dict "apiGroups" (list "") "resources" (list "configmaps" "pods" "secrets"))
       (dict "apiGroups" (list "apps") "resources" (list "daemonsets" "deployments" "statefulsets"))
+      (dict "apiGroups" (list "batch") "resources" (list "cronjobs"))
       (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases"))
       (dict "apiGroups" (list "apiextensions.k8s.io") "resources" (list "customresourcedefinitions"))
       (dict "apiGroups" (list "rollout.example.com") "resources" (list "rolloutassignments")) }}
@@ -117,14 +108,15 @@ spec:
     - apiGroups: {{ toJson .apiGroups }}
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
+      scope: "*"
       resources: {{ toJson .resources }}
     {{- end }}
-  {{- include "member.agentRequest" . | nindent 2 }}
+  {{- include "rollout-member.agentRequest" . | nindent 2 }}
   # `kubectl clusterrollout enroll` sets this variable by name.
-  - {name: controllerNamespace, expression: "'{{ include "member.controllerNamespace" . }}'"}
+  - {name: controllerNamespace, expression: "'{{ include "rollout-member.controllerNamespace" . }}'"}
   - name: isImageRollout
     expression: >-
-      (variables.resource in ['apps/daemonsets', 'apps/deployments', 'apps/statefulsets'] && request.operation == 'UPDATE')
+      (variables.resource in ['apps/daemonsets', 'apps/deployments', 'apps/statefulsets', 'batch/cronjobs'] && request.operation == 'UPDATE')
       || (variables.resource == '/pods' && request.operation == 'DELETE')
   - name: isCrd
     expression: variables.resource == 'apiextensions.k8s.io/customresourcedefinitions'
@@ -187,7 +179,7 @@ spec:
     reason: Forbidden
     message: the agent may only delete StatefulSet pods that are not ready
 ---
-{{ include "member.policyBinding" (dict "name" (printf "%s-scope-%s" $name .Values.namespace) "root" .) }}
+{{ include "rollout-member.policyBinding" (dict "name" (printf "%s-scope-%s" $name .Values.namespace) "root" .) }}
 {{- if .Values.workloads.imagesOnly }}
 ---
 # Restricts the agent to image changes in workloads that no manifests rule names, so that it cannot create a privileged pod.
@@ -196,7 +188,7 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-images-{{ .Values.namespace }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -204,14 +196,24 @@ spec:
     - apiGroups: [apps]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
+      scope: "*"
       resources: [deployments, statefulsets, daemonsets]
-  {{- include "member.agentRequest" . | nindent 2 }}
-  - {name: old, expression: dyn(oldObject.spec)}
-  - {name: new, expression: dyn(object.spec)}
-  - {name: oldPod, expression: dyn(oldObject.spec.template.spec)}
-  - {name: newPod, expression: dyn(object.spec.template.spec)}
-  - {name: oldTemplate, expression: dyn(oldObject.spec.template)}
-  - {name: newTemplate, expression: dyn(object.spec.template)}
+    - apiGroups: [batch]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      scope: "*"
+      resources: [cronjobs]
+  {{- include "rollout-member.agentRequest" . | nindent 2 }}
+  - {name: isCronJob, expression: "variables.resource == 'batch/cronjobs'"}
+  - {name: oldSpec, expression: dyn(oldObject.spec)}
+  - {name: newSpec, expression: dyn(object.spec)}
+  # The spec that contains the pod template.
+  - {name: old, expression: "variables.isCronJob ? variables.oldSpec.jobTemplate.spec : variables.oldSpec"}
+  - {name: new, expression: "variables.isCronJob ? variables.newSpec.jobTemplate.spec : variables.newSpec"}
+  - {name: oldPod, expression: variables.old.template.spec}
+  - {name: newPod, expression: variables.new.template.spec}
+  - {name: oldTemplate, expression: variables.old.template}
+  - {name: newTemplate, expression: variables.new.template}
   - {name: skipComparison, expression: "variables.manifestsEnabled || oldObject == null"}
   validations:
   - expression: variables.manifestsEnabled || oldObject != null
@@ -219,11 +221,17 @@ spec:
     message: the agent may not create workloads in namespaces where manifests are not enabled
   - expression: >-
       variables.skipComparison || (
-      {{ include "member.equalExcept" (dict "a" "variables.old" "b" "variables.new" "except" "['template']") }}
-      && {{ include "member.equalExcept" (dict "a" "variables.oldTemplate" "b" "variables.newTemplate" "except" "['spec']") }}
-      && {{ include "member.equalExcept" (dict "a" "variables.oldPod" "b" "variables.newPod" "except" "['containers', 'initContainers']") }})
+      {{ include "rollout-member.equalExcept" (dict "a" "variables.old" "b" "variables.new" "except" "['template']") }}
+      && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldTemplate" "b" "variables.newTemplate" "except" "['spec']") }}
+      && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldPod" "b" "variables.newPod" "except" "['containers', 'initContainers']") }})
     reason: Forbidden
     message: &imagesOnly "the agent may only change container images in this workload; to allow other changes, enable manifests for its kind and namespace in the rollout-member chart"
+  - expression: >-
+      variables.skipComparison || !variables.isCronJob || (
+      {{ include "rollout-member.equalExcept" (dict "a" "variables.oldSpec" "b" "variables.newSpec" "except" "['jobTemplate']") }}
+      && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldSpec.jobTemplate" "b" "variables.newSpec.jobTemplate" "except" "['spec']") }})
+    reason: Forbidden
+    message: *imagesOnly
   # Each list keeps its containers in the same order, which is the order in which init containers run.
   {{- range list "containers" "initContainers" }}
   - expression: >-
@@ -231,7 +239,7 @@ spec:
       || (has(variables.oldPod.{{ . }}) && has(variables.newPod.{{ . }})
       && variables.oldPod.{{ . }}.map(old, old.name) == variables.newPod.{{ . }}.map(new, new.name)
       && variables.newPod.{{ . }}.all(new, variables.oldPod.{{ . }}.exists(old,
-      old.name == new.name && {{ include "member.equalExcept" (dict "a" "old" "b" "new" "except" "['image']") }})))
+      old.name == new.name && {{ include "rollout-member.equalExcept" (dict "a" "old" "b" "new" "except" "['image']") }})))
     reason: Forbidden
     message: *imagesOnly
   {{- end }}
@@ -239,5 +247,5 @@ spec:
     reason: Forbidden
     message: "the agent may only change container images in this workload, not its labels or annotations; if a mutating webhook changes some, list their keys in admission.ignoredMetadataKeys in the rollout-member chart"
 ---
-{{ include "member.policyBinding" (dict "name" (printf "%s-images-%s" $name .Values.namespace) "root" .) }}
+{{ include "rollout-member.policyBinding" (dict "name" (printf "%s-images-%s" $name .Values.namespace) "root" .) }}
 {{- end }}

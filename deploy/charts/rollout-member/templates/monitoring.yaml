@@ -1,32 +1,27 @@
+{{- include "rollout-member.completeValues" . -}}
 {{- with .Values.monitoring }}
 {{- if .enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "member.name" $ }}
-  namespace: {{ $.Values.namespace }}
+  name: {{ include "rollout-member.name" $ }}
+  namespace: {{ quote $.Values.namespace }}
   labels:
-    {{- include "member.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rollout-member.labelsWith" (list $ .labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:
-      {{- include "member.selector" $ | nindent 6 }}
+      {{- include "rollout-member.selector" $ | nindent 6 }}
   podMetricsEndpoints:
   - port: operations
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "member.name" $ }}
-  namespace: {{ $.Values.namespace }}
+  name: {{ include "rollout-member.name" $ }}
+  namespace: {{ quote $.Values.namespace }}
   labels:
-    {{- include "member.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "rollout-member.labelsWith" (list $ .labels) | nindent 4 }}
 spec:
   {{- $.Files.Get "files/rules.yaml" | nindent 2 }}
 {{- end }}

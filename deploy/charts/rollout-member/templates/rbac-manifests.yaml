@@ -1,5 +1,6 @@
+{{- include "rollout-member.completeValues" . -}}
 {{- /* Permissions for rollouts with spec.manifests. Only the resources listed in the values are granted. */ -}}
-{{- $name := printf "%s-manifests" (include "member.name" .) -}}
+{{- $name := printf "%s-manifests" (include "rollout-member.name" .) -}}
 {{- $verbs := list "get" "list" "watch" "create" "patch" "delete" -}}
 {{- $root := . -}}
 {{- $seen := dict -}}
@@ -13,9 +14,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ .namespace }}
+  namespace: {{ quote .namespace }}
   labels:
-    {{- include "member.labels" $root | nindent 4 }}
+    {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
 {{- range .rules }}
 - apiGroups: {{ toJson .apiGroups }}
@@ -27,17 +28,17 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ .namespace }}
+  namespace: {{ quote .namespace }}
   labels:
-    {{- include "member.labels" $root | nindent 4 }}
+    {{- include "rollout-member.labels" $root | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: {{ $name }}
 subjects:
 - kind: ServiceAccount
-  name: {{ $root.Values.serviceAccount.name }}
-  namespace: {{ $root.Values.namespace }}
+  name: {{ quote $root.Values.serviceAccount.name }}
+  namespace: {{ quote $root.Values.namespace }}
 {{- end }}
 {{- with .Values.manifests.cluster.rules }}
 ---
@@ -46,7 +47,7 @@ kind: ClusterRole
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "member.labels" $root | nindent 4 }}
+    {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
 {{- range . }}
 - apiGroups: {{ toJson .apiGroups }}
@@ -60,15 +61,15 @@ metadata:
   name: {{ $name }}
   annotations:
     # The hub rejects this binding unless the agent's admission policy protects the controller's namespace.
-    rollout.example.com/controller-namespace: {{ include "member.controllerNamespace" $root | quote }}
+    rollout.example.com/controller-namespace: {{ include "rollout-member.controllerNamespace" $root | quote }}
   labels:
-    {{- include "member.labels" $root | nindent 4 }}
+    {{- include "rollout-member.labels" $root | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: {{ $name }}
 subjects:
 - kind: ServiceAccount
-  name: {{ $root.Values.serviceAccount.name }}
-  namespace: {{ $root.Values.namespace }}
+  name: {{ quote $root.Values.serviceAccount.name }}
+  namespace: {{ quote $root.Values.namespace }}
 {{- end }}

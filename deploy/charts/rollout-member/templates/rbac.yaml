@@ -1,5 +1,6 @@
+{{- include "rollout-member.completeValues" . -}}
 {{- /* Permissions to assess workload health and delete stuck pods. */ -}}
-{{- define "member.healthRules" -}}
+{{- define "rollout-member.healthRules" -}}
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
   verbs: [get, list, watch]
@@ -32,10 +33,13 @@
 {{- end }}
 {{- end }}
 {{- /* Permission to set images of existing workloads. rbac-manifests.yaml grants create and delete. */ -}}
-{{- define "member.imageRules" -}}
+{{- define "rollout-member.imageRules" -}}
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
   verbs: [patch]
+- apiGroups: [batch]
+  resources: [cronjobs]
+  verbs: [get, watch, patch]
 {{- end }}
 {{- $imageNamespaces := .Values.workloads.namespaces }}
 {{- /* Cluster-wide images or manifests require cluster-wide health checks. */ -}}
@@ -43,15 +47,15 @@
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ include "member.name" . }}
+  name: {{ include "rollout-member.name" . }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
 rules:
 {{- if $clusterWide }}
-{{ include "member.healthRules" . }}
+{{ include "rollout-member.healthRules" . }}
 {{- end }}
 {{- if not $imageNamespaces }}
-{{ include "member.imageRules" . }}
+{{ include "rollout-member.imageRules" . }}
 {{- end }}
 - apiGroups: [rollout.example.com]
   resources: [rolloutassignments]
@@ -59,6 +63,11 @@ rules:
 - apiGroups: [rollout.example.com]
   resources: [rolloutassignments/status]
   verbs: [get, patch, update]
+# The UID of kube-system is the cluster ID, which binds the member's name to this cluster.
+- apiGroups: [""]
+  resources: [namespaces]
+  resourceNames: [kube-system]
+  verbs: [get]
 # The agent reports node counts. A DaemonSet is healthy when its pods run on all ready, schedulable nodes.
 - apiGroups: [""]
   resources: [nodes]
@@ -92,28 +101,28 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ include "member.name" . }}
+  name: {{ include "rollout-member.name" . }}
   annotations:
     # The hub rejects this binding unless the agent's admission policy protects the controller's namespace.
-    rollout.example.com/controller-namespace: {{ include "member.controllerNamespace" . | quote }}
+    rollout.example.com/controller-namespace: {{ include "rollout-member.controllerNamespace" . | quote }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ include "member.name" . }}
+  name: {{ include "rollout-member.name" . }}
 subjects:
 - kind: ServiceAccount
-  name: {{ .Values.serviceAccount.name }}
-  namespace: {{ .Values.namespace }}
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "member.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-member.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
 rules:
 # The Lease elects the pod that reconciles. ConfigMaps store the highest fences seen and, for each rollout with
 # manifests, the previous state and the applied objects. An admission policy restricts all writes to the agent's own names.
@@ -126,7 +135,7 @@ rules:
   verbs: [create]
 - apiGroups: [""]
   resources: [configmaps]
-  verbs: [get, create, update, delete]
+  verbs: [get, list, create, update, delete]
 {{- if not .Values.tls.secretName }}
 # The enrollment token, and the certificate that the hub issues in exchange.
 - apiGroups: [""]
@@ -145,18 +154,18 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "member.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-member.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ include "member.name" . }}
+  name: {{ include "rollout-member.name" . }}
 subjects:
 - kind: ServiceAccount
-  name: {{ .Values.serviceAccount.name }}
-  namespace: {{ .Values.namespace }}
+  name: {{ quote .Values.serviceAccount.name }}
+  namespace: {{ quote .Values.namespace }}
 {{- $namespaces := $imageNamespaces }}
 {{- if not $clusterWide }}
 {{- range .Values.manifests.namespaced }}
@@ -168,31 +177,31 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "member.name" $ }}-workloads
-  namespace: {{ . }}
+  name: {{ include "rollout-member.name" $ }}-workloads
+  namespace: {{ quote . }}
   labels:
-    {{- include "member.labels" $ | nindent 4 }}
+    {{- include "rollout-member.labels" $ | nindent 4 }}
 rules:
 {{- if not $clusterWide }}
-{{ include "member.healthRules" $ }}
+{{ include "rollout-member.healthRules" $ }}
 {{- end }}
 {{- if has . $imageNamespaces }}
-{{ include "member.imageRules" $ }}
+{{ include "rollout-member.imageRules" $ }}
 {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "member.name" $ }}-workloads
-  namespace: {{ . }}
+  name: {{ include "rollout-member.name" $ }}-workloads
+  namespace: {{ quote . }}
   labels:
-    {{- include "member.labels" $ | nindent 4 }}
+    {{- include "rollout-member.labels" $ | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ include "member.name" $ }}-workloads
+  name: {{ include "rollout-member.name" $ }}-workloads
 subjects:
 - kind: ServiceAccount
-  name: {{ $.Values.serviceAccount.name }}
-  namespace: {{ $.Values.namespace }}
+  name: {{ quote $.Values.serviceAccount.name }}
+  namespace: {{ quote $.Values.namespace }}
 {{- end }}

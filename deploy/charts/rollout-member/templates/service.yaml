@@ -1,11 +1,12 @@
+{{- include "rollout-member.completeValues" . -}}
 # Any agent pod can serve the webhook, which only writes the RolloutAssignment. The Lease holder reconciles it.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "member.name" . }}
-  namespace: {{ .Values.namespace }}
+  name: {{ include "rollout-member.name" . }}
+  namespace: {{ quote .Values.namespace }}
   labels:
-    {{- include "member.labels" . | nindent 4 }}
+    {{- include "rollout-member.labels" . | nindent 4 }}
   {{- with .Values.webhook.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -13,7 +14,7 @@ metadata:
 spec:
   type: {{ .Values.webhook.service.type }}
   selector:
-    {{- include "member.selector" . | nindent 4 }}
+    {{- include "rollout-member.selector" . | nindent 4 }}
   ports:
   - name: webhook
     port: {{ .Values.webhook.port }}

@@ -35,6 +35,8 @@ pub struct InstalledFleet {
     pub hub: ControlPlane,
     pub members: Vec<ControlPlane>,
     pub plugin: Kubectl,
+    /// The namespace in which the test installs the controller.
+    pub namespace: &'static str,
     dir: TestDir,
     _reservation: Reservation,
 }
@@ -62,7 +64,17 @@ impl InstalledFleet {
         }
         let plugin = hub.kubectl().plugin(&binaries.plugin);
         let memory = MemoryGuard(setup.oom_killer.clone());
-        Self { _memory: memory, runners, setup, hub, members, plugin, dir, _reservation: reservation }
+        Self {
+            _memory: memory,
+            runners,
+            setup,
+            hub,
+            members,
+            plugin,
+            namespace: SYSTEM,
+            dir,
+            _reservation: reservation,
+        }
     }
 
     /// Destroys the hub and all its data, and starts an empty one at a new address.
@@ -101,14 +113,14 @@ impl InstalledFleet {
 
     /// Waits until all controllers are ready.
     pub async fn wait_for_controllers(&self) {
-        let wait = ["-n", SYSTEM, "rollout", "status", "statefulset/global-controller", "--timeout=110s"];
+        let wait = ["-n", self.namespace, "rollout", "status", "statefulset/global-controller", "--timeout=110s"];
         self.hub.kubectl().ok(&wait).await.unwrap();
     }
 
     /// Returns the IP addresses of the controller pods.
     pub async fn controller_ips(&self) -> Vec<String> {
         let path = "-o=jsonpath={range .items[*]}{.status.podIP} {end}";
-        let addresses = self.hub.kubectl().ok(&["-n", SYSTEM, "get", "pods", path]).await.unwrap();
+        let addresses = self.hub.kubectl().ok(&["-n", self.namespace, "get", "pods", path]).await.unwrap();
         addresses.split_whitespace().map(str::to_owned).collect()
     }
 

@@ -9,6 +9,7 @@ pub mod canary;
 pub mod controllers;
 pub mod decision_log;
 pub mod docs;
+pub mod gates;
 pub mod gitops;
 pub mod installed;
 mod invariants;
@@ -317,6 +318,18 @@ pub fn assert_only_ran(watches: Vec<(String, ImageWatch)>, image: impl Fn(&str) 
     for (member, image_watch) in watches {
         assert_eq!(Vec::from_iter(image_watch.stop().unwrap()), [image(&member)], "{member}");
     }
+}
+
+/// Returns the binding that a member's agent presents to the hub, for requests that a test sends in its place.
+pub async fn binding_of(playground: &Playground, member: &str) -> String {
+    let members: Api<crds::MemberCluster> = Api::all(playground.hub().client().await.unwrap());
+    eventually(&format!("{member} to be bound"), || async {
+        let annotations = members.get(member).await?.metadata.annotations.unwrap_or_default();
+        let value = annotations.get(crds::BINDING_ANNOTATION);
+        let parsed = value.and_then(|value| crds::Binding::from_annotation(member, value));
+        Ok(parsed.map(|(binding, _)| binding.to_string()).ok_or_else(|| format!("{annotations:?}")))
+    })
+    .await
 }
 
 /// Copies a directory recursively.

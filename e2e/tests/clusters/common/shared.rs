@@ -25,7 +25,8 @@ pub static TWO: SharedFleet = SharedFleet::new("two", |dir| {
     let rules = json!([
         {"apiGroups": [""], "resources": ["configmaps"]},
         {"apiGroups": ["batch"], "resources": ["jobs"]},
-        {"apiGroups": ["argoproj.io", "apps.kruise.io"], "resources": ["applications", "clonesets"]},
+        {"apiGroups": ["argoproj.io", "apps.kruise.io"], "resources": ["applications", "clonesets", "rollouts"]},
+        {"apiGroups": ["apps"], "resources": ["deployments", "replicasets"]},
     ]);
     Options { nodes: 3, ..Options::new(dir, 2, 1).named(&[EAST, WEST]).with_manifests("shop", rules) }
 });

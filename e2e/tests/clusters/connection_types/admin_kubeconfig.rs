@@ -31,7 +31,7 @@ pub async fn admin_kubeconfig_gives_rollouts_only_what_the_values_name(playgroun
     store_kubeconfig(playground, &limited).await;
 }
 
-async fn store_kubeconfig(playground: &Playground, kubeconfig: &str) {
+pub(super) async fn store_kubeconfig(playground: &Playground, kubeconfig: &str) {
     let (secret, patch) =
         (format!("{SECRET}-kubeconfig"), json!({"stringData": {"kubeconfig": kubeconfig}}).to_string());
     let arguments = ["patch", "secret", "-n", "rollout-members", &secret, "--type=merge", "-p", &patch];

@@ -58,6 +58,8 @@ fn agent_routes() -> Vec<Route<4>> {
             Heartbeats { heartbeats: vec![Heartbeat { member: member(), age_millis: 0 }] },
             [204, 403, 200, 403],
         ),
+        post("/v1/problems", json!({"member": member()}), [204, 403, 403, 403]),
+        post("/v1/bind", json!({"member": member(), "clusterID": "not a UID"}), [422, 403, 403, 403]),
         post("/v1/reports", Reports { reports: vec![report] }, [204, 403, 403, 403]),
         post("/v1/uploads", Upload { member: member(), ..Upload::default() }, [204, 403, 403, 403]),
         post(
@@ -80,6 +82,7 @@ fn agent_routes() -> Vec<Route<4>> {
         // These routes are disabled with an external issuer. The `certificates` test covers them.
         post("/v1/renew", renew, [404; 4]),
         post("/v1/enroll", json!({}), [404; 4]),
+        post("/v1/enroll-problem", json!({}), [404; 4]),
         post("/v1/enroll-remote-agent", json!({}), [404; 4]),
     ]
 }
@@ -211,8 +214,10 @@ pub async fn check_agent_listener(playground: &Playground) {
         client(REMOTE_AGENT_ORGANIZATION, "host-1"),
     ];
     let names = ["the member", "another member", "a replica", "a remote agent"];
+    let binding = crate::common::binding_of(playground, MEMBER).await;
     check_matrix(agent_routes(), names, async |route, caller| {
-        route_request(&callers[caller], &format!("{controller_url}{}", route.path), route)
+        let request = route_request(&callers[caller], &format!("{controller_url}{}", route.path), route);
+        if caller == 0 { request.header(crds::BINDING_HEADER, &binding) } else { request }
     })
     .await;
 

@@ -15,7 +15,7 @@ pub(crate) const MAX_COMPARED: usize = 32;
 
 /// Returns the members that this run has not reached. Members that an earlier run updated are excluded, because they
 /// may still run its revision.
-fn control_group_candidates(state: &RolloutState) -> impl Iterator<Item = &String> {
+pub(super) fn control_group_candidates(state: &RolloutState) -> impl Iterator<Item = &String> {
     let is_unchanged = |name: &&String| !state.members.get(*name).is_some_and(|record| state.is_updated(record));
     let is_unreached = |name: &&String| matches!(state.stage_of(name), MemberStage::Planned | MemberStage::Observing);
     let not_started = state.latest.as_ref().map_or(&[] as &[String], Campaign::unstarted_members);

@@ -29,7 +29,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     let mut values: BTreeMap<&str, Vec<(String, f64, Verdict)>> = BTreeMap::new();
     let mut round = MeasurementRound { at: first.request.at, step, metrics: BTreeMap::new() };
     for item in completed {
-        // The gate preflight only counts requests.
+        // A preflight says nothing about the revision.
         let Some((key, sample)) = item.samples.first().filter(|_| !item.request.is_preflight()) else { continue };
         let metric_round =
             round.metrics.entry(key.metric.clone()).or_insert_with(|| empty_round(&item.request.metric.rule));
@@ -83,7 +83,7 @@ fn empty_round(rule: &Rule) -> MetricRound {
 fn chart_values(completed: &CompletedMeasurement<'_>, sample: &Sample) -> Option<(f64, Option<f64>)> {
     let first_value = |result: &PrometheusResult| match result {
         PrometheusResult::Values(values) => values.first().copied(),
-        PrometheusResult::Failed(_) => None,
+        PrometheusResult::Failed(_) | PrometheusResult::Unavailable(_) => None,
     };
     let (value, control) = match (&completed.request.metric.rule, completed.results) {
         (Rule::SuccessRate { .. }, [good, total]) => {
@@ -123,9 +123,12 @@ mod tests {
             queries: Vec::new(),
             at: 9000,
             window_seconds: 9,
+            range_violation: None,
             metric,
             compared: Vec::new(),
             interval: 5000,
+            unresolved: None,
+            preflight: None,
         }
     }
 

@@ -1,99 +1,231 @@
-//! The preflight check of the default gate, which runs before the first member is updated (rule 26).
+//! The preflight: the gate's queries run for a member before that member is updated (rule 26).
 //!
-//! The `total` query must find requests on a member whose workload is healthy. The number of requests and the success
-//! rate do not matter yet.
+//! The preflight has no state in the run. Each member has one sample, which counts while it is recent and its hash
+//! matches the member's current queries. A corrected query, label or source therefore ends a hold without an action.
 
-use super::request::{DueMeasurements, MeasurementRequest, QueryTarget, render_query};
-use crate::model::run::Preflight;
-use crate::{Condition, GateId, Inputs, Metric, Millis, Rule, Run, SUCCESS_RATE, Sample, SampleKey, Template};
+use crds::{Verdict, short_sha256};
 
-/// The query window of the preflight, in seconds. It covers several scrapes of a slow Prometheus.
+use super::control_group::{MAX_COMPARED, control_group_candidates};
+use super::missing_source;
+use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, QueryTarget};
+use crate::model::decision::MAX_MEMBERS_PER_DECISION;
+use crate::progress::reports::current_report;
+use crate::progress::tally::{MemberCategory, Tally};
+use crate::{
+    Condition, Gate, GateId, Inputs, MemberStage, Metric, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey,
+    Template,
+};
+
+/// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
+pub(super) const SERIES: &str = "_preflight";
+/// The value of `{{window}}`, in seconds. It covers several scrapes of a slow Prometheus.
 const WINDOW_SECONDS: i64 = 300;
-/// The delay between attempts. A workload that just started has no rate until its second scrape.
-const INTERVAL_MILLIS: Millis = 5_000;
+/// The first delay before a failed preflight is repeated. It grows with each attempt, up to [`REFRESH_MILLIS`].
+const RETRY_MILLIS: Millis = 5_000;
+/// The age at which the preflight of a waiting member is repeated. It equals the default interval of a gate.
+const REFRESH_MILLIS: Millis = 30_000;
+/// How long a passed preflight counts. It outlasts a refresh by one query timeout, so that it does not expire while
+/// the run waits for another member.
+const VALID_MILLIS: Millis = 2 * REFRESH_MILLIS;
 
-/// A preflight in progress.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ActivePreflight<'a> {
-    run: &'a Run,
-    /// The member whose requests are queried.
-    pub member: &'a str,
-    since: Millis,
-    total_query: &'a Template,
+/// Why the preflight does not admit a member, in ascending order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Finding {
+    /// The queries have no recent result.
+    Pending,
+    /// The source is unreachable, and the member's workload is healthy.
+    SourceUnreachable,
+    /// The source rejected a query.
+    QueryRejected,
+    /// A placeholder has no value.
+    PlaceholderUnresolved,
 }
 
-impl<'a> ActivePreflight<'a> {
-    /// Returns the run's preflight, if one is in progress.
-    pub fn of(run: &'a Run) -> Option<Self> {
-        let Preflight::InProgress { member, since } = &run.gating.preflight else { return None };
-        run.is_progressing().then_some(())?;
-        Some(Self { run, member, since: *since, total_query: total_query(run)? })
+impl Finding {
+    /// Returns the finding of a preflight sample with this verdict, regardless of the workload's health.
+    pub(crate) fn of(verdict: Verdict) -> Option<Self> {
+        match verdict {
+            Verdict::Fail => Some(Self::QueryRejected),
+            Verdict::Inconclusive => Some(Self::SourceUnreachable),
+            Verdict::Pass | Verdict::NoData => None,
+        }
+    }
+}
+
+/// The preflight of a run that will still measure something.
+pub(crate) struct Preflight<'a> {
+    run: &'a Run,
+    gate: &'a Gate,
+    inputs: &'a Inputs,
+}
+
+/// Returns whether the latest run has a gate and members that wait for the revision.
+pub(super) fn has_candidates(state: &RolloutState) -> bool {
+    state.run().is_some_and(|run| run.is_progressing() && run.gating.gate.is_some())
+        && state.started_members().iter().rev().any(|name| state.stage_of(name) == MemberStage::Observing)
+}
+
+impl<'a> Preflight<'a> {
+    /// Returns the run's preflight, or `None` if it needs none.
+    pub fn of(run: &'a Run, inputs: &'a Inputs) -> Option<Self> {
+        let gate = run.gating.gate.as_ref().filter(|gate| run.measures_from(run.step, gate))?;
+        let has_source = !gate.metrics.is_empty() || gate.alerts.as_ref().is_some_and(|rule| rule.watchdog.is_some());
+        (has_source && run.is_progressing() && !run.gating.skips_preflight).then_some(Self { run, gate, inputs })
     }
 
-    /// Returns the sample of the latest attempt, if any.
-    pub fn sample<'i>(&self, inputs: &'i Inputs) -> Option<&'i Sample> {
-        Sample::if_in_gate(inputs.samples.get(&self.sample_key()), self.gate_id(), &self.run.revision)
+    /// Returns a message if a placeholder has no value for a member of the control group.
+    pub fn find_unresolved_control(&self, state: &RolloutState) -> Option<String> {
+        self.gate.metrics.iter().find(|metric| metric.rule.is_comparison())?;
+        let control = control_group_candidates(state).filter(|name| self.inputs.is_reachable(name));
+        control.take(MAX_COMPARED).find_map(|name| self.run.find_unresolved(name, None, self.inputs))
     }
 
-    /// Returns the next attempt if it is due, and the time of the following one.
-    pub(crate) fn due(&self, inputs: &Inputs) -> DueMeasurements {
-        let at = self.sample(inputs).map_or(self.since, |sample| sample.at + INTERVAL_MILLIS);
-        let is_due = at <= inputs.now;
-        let next_at = Some(if is_due { inputs.now + INTERVAL_MILLIS } else { at });
-        DueMeasurements {
-            requests: is_due.then(|| self.build_request(inputs)).into_iter().collect(),
-            next_at,
-            ..DueMeasurements::default()
+    /// Returns the members that may be updated now, given the `ready_members` that are next.
+    pub fn admit(&self, tally: &Tally, ready_members: Vec<String>) -> Vec<String> {
+        match self.worst_finding(tally) {
+            None => ready_members,
+            // The revision may be what repairs the source.
+            Some((Finding::SourceUnreachable, ..)) => {
+                tally.groups.in_category(MemberCategory::Ready).filter(|name| self.is_down(name)).cloned().collect()
+            }
+            Some(_) => Vec::new(),
         }
     }
 
-    fn sample_key(&self) -> SampleKey {
-        let member = self.total_query.selects_member().then(|| self.member.to_owned());
-        SampleKey { metric: SUCCESS_RATE.to_owned(), member, background: false }
+    /// Returns the finding that keeps the next members from being updated, with its member and sample.
+    pub fn worst_finding<'t>(&self, tally: &'t Tally) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
+        // One decision assigns no more members than this.
+        let count = self.run.limits.concurrency.min(MAX_MEMBERS_PER_DECISION + 1);
+        let findings = self.next_members(tally, count).filter_map(|name| {
+            let sample = self.sample(name);
+            let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
+                Some((None, at)) if self.inputs.now < at + VALID_MILLIS => return None,
+                Some((Some(Finding::SourceUnreachable), _)) if self.is_down(name) => return None,
+                // The member's health is not known yet.
+                Some((Some(Finding::SourceUnreachable), _)) if self.is_serving(name).is_none() => Finding::Pending,
+                Some((Some(finding), _)) => finding,
+                Some((None, _)) | None => Finding::Pending,
+            };
+            Some((finding, name, sample))
+        });
+        findings.min_by_key(|(finding, ..)| std::cmp::Reverse(*finding))
+    }
+
+    /// Adds the preflights that are due. They cover twice as many members as can be updated at once, so that a member
+    /// usually has its result before its turn.
+    pub(super) fn add_due(&self, state: &RolloutState, due: &mut DueMeasurements) {
+        let Some(rollout) = self.inputs.desired.rollout().filter(|_| has_candidates(state)) else { return };
+        let is_allowed = !rollout.paused && missing_source(rollout, &self.inputs.gates).is_none();
+        let Some(campaign) = state.latest.as_ref().filter(|_| is_allowed) else { return };
+        let (tally, now) = (Tally::of(campaign, &state.members, self.inputs), self.inputs.now);
+        let concurrency = self.run.limits.concurrency;
+        // A run that waits for something else does not repeat its preflights.
+        let can_update =
+            tally.count(MemberCategory::Ready) > 0 && tally.capacity(self.run) > 0 && !tally.blocks_progress(self.run);
+        let due_at =
+            |name: &String| self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)));
+        let Some(at) = self.next_members(&tally, concurrency).filter_map(due_at).min() else { return };
+        if at <= now {
+            let members =
+                self.next_members(&tally, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
+            due.requests.extend(members.filter_map(|name| self.request(name)));
+            due.obsolete.retain(|key| key.metric != SERIES);
+        }
+        let next_at = if at <= now { now + RETRY_MILLIS } else { at };
+        due.next_at = due.next_at.into_iter().chain([next_at]).min();
+    }
+
+    /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
+    /// order, these are all waiting members.
+    fn next_members<'t>(&self, tally: &'t Tally, count: usize) -> impl Iterator<Item = &'t String> + use<'t> {
+        let order = self.inputs.desired.rollout().and_then(|rollout| rollout.order.as_ref());
+        let is_first_change = tally.assigned + tally.rollback_count() == 0;
+        let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
+        let observing = tally.groups.in_category(MemberCategory::Observing).filter(move |_| is_first_change);
+        tally.groups.in_category(MemberCategory::Ready).chain(observing).take(if needs_all {
+            usize::MAX
+        } else {
+            count
+        })
+    }
+
+    /// Returns whether the member's workload is running and healthy, or `None` before the member has reported.
+    fn is_serving(&self, member: &str) -> Option<bool> {
+        let (_, report) = current_report(self.run, member, MemberStage::Observing, self.inputs)?;
+        Some(report.workload.as_ref()?.is_serving(&self.run.payload))
+    }
+
+    fn is_down(&self, member: &str) -> bool {
+        self.is_serving(member) == Some(false)
+    }
+
+    /// Returns the member's sample, if it is for the member's current queries.
+    fn sample(&self, member: &str) -> Option<&'a Sample> {
+        let sample = Sample::if_in_gate(self.inputs.samples.get(&key(member)), self.gate_id(), &self.run.revision)?;
+        (sample.preflight_hash == self.hash(&self.queries(member)?.1)).then_some(sample)
     }
 
     fn gate_id(&self) -> GateId {
-        GateId { run: self.run.number, step: 0, started_at: self.since }
+        GateId { run: self.run.number, step: 0, started_at: 0 }
     }
 
-    fn build_request(&self, inputs: &Inputs) -> MeasurementRequest {
-        let query = render_query(self.total_query, self.run, (inputs, Some(self.member)), WINDOW_SECONDS);
-        let source = self.run.gating.gate.as_ref().map(|gate| gate.source.clone()).unwrap_or_default();
-        MeasurementRequest {
-            key: self.sample_key(),
+    fn hash(&self, queries: &[Query]) -> String {
+        let watchdog = self.gate.alerts.as_ref().and_then(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)));
+        let texts: Vec<&str> = queries.iter().map(|query| query.text.as_str()).collect();
+        // Serializing plain data cannot fail.
+        short_sha256(&serde_json::to_string(&(&self.gate.source, watchdog, texts)).unwrap_or_default())
+    }
+
+    /// Returns the metric names and the queries for a member, or `None` if a placeholder has no value.
+    fn queries(&self, member: &str) -> Option<(Vec<String>, Vec<Query>)> {
+        // A comparison repeats the queries of the success rate.
+        let metrics = self.gate.metrics.iter().filter(|metric| !metric.rule.is_comparison());
+        let queries = metrics.flat_map(|metric| {
+            let scope = (self.inputs, self.gate.is_per_member(metric).then_some(member));
+            let render = move |template: &Template| {
+                let query = self.run.render_query(&template.without_fallbacks(), scope, WINDOW_SECONDS);
+                Some((metric.name.clone(), query.ok()?))
+            };
+            metric.rule.templates().into_iter().map(render)
+        });
+        queries.collect()
+    }
+
+    /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
+    pub fn request(&self, member: &str) -> Option<MeasurementRequest> {
+        let (metrics, queries) = self.queries(member)?;
+        let missing_watchdog =
+            self.gate.alerts.as_ref().and_then(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
+        let source = QueryTarget::Source(self.gate.source.clone());
+        // A preflight applies no rule.
+        let rule = Rule::Values { query: Template::builtin(""), condition: Condition::any_count() };
+        Some(MeasurementRequest {
+            key: key(member),
             gate: self.gate_id(),
-            step_number: 1,
+            step_number: self.run.step_number(),
             background_series: None,
             revision: self.run.revision.clone(),
-            target: QueryTarget::Source(source),
-            queries: vec![query],
-            at: inputs.now,
+            target: if self.gate.from.is_hub() { source } else { QueryTarget::Member(member.to_owned()) },
+            preflight: Some(PreflightCheck { hash: self.hash(&queries), metrics, missing_watchdog }),
+            queries,
+            at: self.inputs.now,
             window_seconds: WINDOW_SECONDS,
-            metric: Metric { name: SUCCESS_RATE.to_owned(), rule: presence_rule(self.total_query) },
+            range_violation: None,
+            metric: Metric { name: SERIES.to_owned(), rule },
             compared: Vec::new(),
-            interval: INTERVAL_MILLIS,
-        }
+            interval: RETRY_MILLIS,
+            unresolved: None,
+        })
     }
 }
 
-fn presence_rule(total: &Template) -> Rule {
-    Rule::Values { query: total.clone(), condition: Condition::any_count() }
+/// Returns the time at which the preflight that produced `sample` is repeated.
+fn repeat_at(sample: &Sample) -> Millis {
+    let attempts = i64::from(sample.failed) + i64::from(sample.unknown);
+    let retry = Finding::of(sample.verdict).map(|_| (attempts * RETRY_MILLIS).min(REFRESH_MILLIS));
+    sample.at + retry.unwrap_or(REFRESH_MILLIS)
 }
 
-/// Returns the `total` query of the run's success rate. A query that selects the revision is excluded, because it finds
-/// nothing before the update.
-fn total_query(run: &Run) -> Option<&Template> {
-    let total = run.gating.gate.as_ref()?.metrics.iter().find_map(|metric| match &metric.rule {
-        Rule::SuccessRate { total, .. } => Some(total),
-        _ => None,
-    });
-    total.filter(|total| !total.selects_revision())
-}
-
-impl Run {
-    /// Returns whether the run has a query to check in the preflight, that is, one that a pause will use.
-    pub(crate) fn can_run_preflight(&self) -> bool {
-        let has_pause = self.strategy.soak_seconds > 0 || self.strategy.steps.iter().any(|step| step.pause_seconds > 0);
-        has_pause && total_query(self).is_some()
-    }
+fn key(member: &str) -> SampleKey {
+    SampleKey { metric: SERIES.to_owned(), member: Some(member.to_owned()), background: false }
 }

@@ -32,6 +32,52 @@ impl AlertRule {
         let watchdog = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.alertname == alert.name());
         !watchdog && !AlertKind::is_own_name(alert.name()) && self.labels.iter().all(has_label)
     }
+
+    /// Returns a message if the watchdog is overdue for any of the members, because alerts for that member could be
+    /// missed. A member without its own watchdog uses the one that has no member label.
+    pub(super) fn missing_watchdog<'m>(
+        &self,
+        members: impl Iterator<Item = &'m str>,
+        inputs: &Inputs,
+    ) -> Option<String> {
+        let watchdog = self.watchdog.as_ref()?;
+        let watchdogs_for = |member: Option<&str>| -> Vec<&ReceivedAlert> {
+            let is_for_member =
+                |alert: &&ReceivedAlert| alert.labels.get(&self.cluster_label).map(String::as_str) == member;
+            inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname).filter(is_for_member).collect()
+        };
+        let fleet_watchdogs = watchdogs_for(None);
+        let overdue: Vec<&str> = members
+            .filter(|member| {
+                let member_watchdogs = watchdogs_for(Some(member));
+                let watchdogs = if member_watchdogs.is_empty() { &fleet_watchdogs } else { &member_watchdogs };
+                !watchdogs.iter().any(|alert| alert.is_firing() && watchdog.expires_at(alert) > inputs.now)
+            })
+            .collect();
+        let (name, timeout) = (&watchdog.alertname, format::duration(watchdog.timeout_seconds.into()));
+        (!overdue.is_empty()).then(|| {
+            format!(
+                "watchdog alert {name} was not received from {} for {timeout}, so other alerts may be missed",
+                format::named_clusters(&overdue)
+            )
+        })
+    }
+
+    /// Returns the reasons why the gate could pass although an alert fires.
+    pub(super) fn warnings(&self, inputs: &Inputs) -> Vec<String> {
+        let label = &self.cluster_label;
+        let is_unattributed = |alert: &&ReceivedAlert| {
+            let names_member = alert.labels.get(label).is_some_and(|name| inputs.members.contains_key(name));
+            alert.is_firing() && self.matches(alert) && !names_member && !alert.labels.contains_key(ROLLOUT)
+        };
+        let unattributed = inputs.alerts.values().find(is_unattributed).map(|alert| {
+            let name = alert.name();
+            format!("Alert {name} matches but cannot fail the gate: its label {label} names no MemberCluster. Check spec.analysis.alerts.clusterLabel.")
+        });
+        let unverified =
+            "The alert gate also passes if no alert can reach the controller. Set spec.analysis.alerts.watchdog.";
+        unattributed.into_iter().chain(self.watchdog.is_none().then(|| unverified.to_owned())).collect()
+    }
 }
 
 /// Returns the message and the affected members if matching alerts fail the run's gate.
@@ -81,33 +127,9 @@ impl ActiveGate<'_> {
         })
     }
 
-    /// Returns a message if the watchdog is overdue for any updated member, because alerts for that member could be
-    /// missed. A member without its own watchdog uses the one that has no member label.
+    /// Returns a message if the watchdog is overdue for any updated member.
     pub(crate) fn missing_watchdog(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-        let rule = self.gate.alerts.as_ref()?;
-        let watchdog = rule.watchdog.as_ref()?;
-        let watchdogs_for = |member: Option<&str>| -> Vec<&ReceivedAlert> {
-            let is_for_member =
-                |alert: &&ReceivedAlert| alert.labels.get(&rule.cluster_label).map(String::as_str) == member;
-            inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname).filter(is_for_member).collect()
-        };
-        let fleet_watchdogs = watchdogs_for(None);
-        let overdue: Vec<&str> = self
-            .measurable_members(state, inputs)
-            .into_keys()
-            .filter(|member| {
-                let member_watchdogs = watchdogs_for(Some(member));
-                let watchdogs = if member_watchdogs.is_empty() { &fleet_watchdogs } else { &member_watchdogs };
-                !watchdogs.iter().any(|alert| alert.is_firing() && watchdog.expires_at(alert) > inputs.now)
-            })
-            .collect();
-        let (name, timeout) = (&watchdog.alertname, format::duration(watchdog.timeout_seconds.into()));
-        (!overdue.is_empty()).then(|| {
-            format!(
-                "watchdog alert {name} was not received from {} for {timeout}, so other alerts may be missed",
-                format::named_clusters(&overdue)
-            )
-        })
+        self.gate.alerts.as_ref()?.missing_watchdog(self.measurable_members(state, inputs).into_keys(), inputs)
     }
 
     /// Returns the earliest time at which a watchdog becomes overdue unless it is received again.

@@ -1,13 +1,9 @@
 //! Measurement requests: the queries to run, and how their results are recorded.
 
-use crds::{CLUSTER_PLACEHOLDER, Content, Payload, Revision};
+use crds::{Revision, Verdict};
 
 use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
-use crate::gate::template::PlaceholderValues;
-use crate::{
-    GateId, Inputs, Measurement, Metric, Millis, PrometheusResult, Query, Rule, Run, SUCCESS_RATE, Sample, SampleKey,
-    Samples, Template,
-};
+use crate::{GateId, Measurement, Metric, Millis, PrometheusResult, Query, Rule, Sample, SampleKey, Samples};
 
 /// The measurements to take now, and the time at which the next one is due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,15 +46,61 @@ pub struct MeasurementRequest {
     pub at: Millis,
     /// The seconds for which the revision has been measurable. A longer query range would include earlier data.
     pub window_seconds: i64,
+    /// The reason why the queries must not be sent, if their ranges would not measure the new revision (rule 25).
+    pub range_violation: Option<String>,
     pub(crate) metric: Metric,
     /// The members being compared, with two queries each. Empty for other metrics.
     pub(crate) compared: Vec<GroupMember>,
     pub(crate) interval: Millis,
+    /// Why there are no queries, if a placeholder has no value.
+    pub(crate) unresolved: Option<String>,
+    /// Set if the request is a preflight, whose results are not compared with a condition.
+    pub(crate) preflight: Option<PreflightCheck>,
+}
+
+/// What the preflight of one member checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PreflightCheck {
+    /// Identifies the source and the queries, so that a result for other queries does not count.
+    pub hash: String,
+    /// The name of each query's metric.
+    pub metrics: Vec<String>,
+    /// Why alerts for the member could be missed, if its watchdog is overdue.
+    pub missing_watchdog: Option<String>,
+}
+
+impl PreflightCheck {
+    /// Returns the worst result and the index of its query. `Fail` is a rejected query, `Inconclusive` an unreachable
+    /// source and `NoData` an empty result.
+    fn measure(&self, results: &[PrometheusResult]) -> (Measurement, Option<usize>) {
+        let find = |wanted: Verdict| {
+            results.iter().zip(&self.metrics).enumerate().find_map(|(index, (result, metric))| {
+                let (verdict, detail) = match result {
+                    PrometheusResult::Failed(reason) => (Verdict::Fail, format!("{metric}: {reason}")),
+                    PrometheusResult::Unavailable(reason) => (Verdict::Inconclusive, format!("{metric}: {reason}")),
+                    PrometheusResult::Values(values) if values.is_empty() => (Verdict::NoData, metric.clone()),
+                    PrometheusResult::Values(_) => return None,
+                };
+                (verdict == wanted).then(|| (Measurement::new(verdict, &format!("metric {detail}")), Some(index)))
+            })
+        };
+        find(Verdict::Fail)
+            .or_else(|| find(Verdict::Inconclusive))
+            .or_else(|| Some((Measurement::inconclusive(self.missing_watchdog.as_ref()?), None)))
+            .or_else(|| find(Verdict::NoData))
+            .unwrap_or_else(|| (Measurement::new(Verdict::Pass, "all queries returned series"), None))
+    }
 }
 
 impl MeasurementRequest {
     /// Returns the samples updated with the results of all queries.
     pub fn record_results(&self, before: &Samples, results: &[PrometheusResult]) -> Vec<(SampleKey, Sample)> {
+        if let Some(reason) = &self.unresolved {
+            return self.record_measurement(before, &Measurement::inconclusive(reason));
+        }
+        if let Some(check) = &self.preflight {
+            return vec![(self.key.clone(), self.record_preflight(check, before, results))];
+        }
         let (Some(limits), Rule::Drop { good, total, .. }) =
             (ComparisonLimits::of(&self.metric.rule), &self.metric.rule)
         else {
@@ -80,10 +122,19 @@ impl MeasurementRequest {
         samples
     }
 
-    /// Returns whether this is the gate preflight. It is the only `Values` metric named `success-rate`, because
-    /// validation reserves that name.
-    pub(crate) fn is_preflight(&self) -> bool {
-        self.metric.name == SUCCESS_RATE && matches!(self.metric.rule, Rule::Values { .. })
+    /// Returns whether this is a preflight, which runs before the member has the revision.
+    pub fn is_preflight(&self) -> bool {
+        self.preflight.is_some()
+    }
+
+    fn record_preflight(&self, check: &PreflightCheck, before: &Samples, results: &[PrometheusResult]) -> Sample {
+        let (measured, index) = check.measure(results);
+        let query = index.and_then(|index| self.queries.get(index..=index)).unwrap_or_default();
+        // The counts are those of consecutive attempts with one result.
+        let is_repeated = |sample: &&Sample| sample.preflight_hash == check.hash && sample.verdict == measured.verdict;
+        let before = before.get(&self.key).filter(is_repeated);
+        let sample = Sample::with_measurement(before, (self.gate, &self.revision), measured, (query, self.at));
+        Sample { preflight_hash: check.hash.clone(), ..sample }
     }
 
     /// Returns the samples updated with a precomputed measurement, for when no query was sent.
@@ -100,36 +151,4 @@ impl MeasurementRequest {
         };
         [Some(own_series), self.background_series.clone()].into_iter().flatten().map(sample).collect()
     }
-}
-
-/// Returns the namespace and name of the workload that queries refer to. For manifests, this is the first workload.
-fn queried_workload(payload: &Payload) -> (&str, &str) {
-    match &payload.content {
-        Content::Images(workload) => (&workload.namespace, &workload.name),
-        Content::Manifests(manifests) => {
-            manifests.workload().map_or(("", ""), |object| (&object.namespace, &object.name))
-        }
-        Content::Fields(fields) => (&fields.object.namespace, &fields.object.name),
-    }
-}
-
-/// Renders a query template for one member, or for all members.
-pub(crate) fn render_query(
-    template: &Template,
-    run: &Run,
-    (inputs, member): (&Inputs, Option<&str>),
-    window_seconds: i64,
-) -> Query {
-    let (namespace, workload) = queried_workload(&run.payload);
-    // If each member has its own object on the hub, the object's name contains a placeholder. For example,
-    // `checkout-{{cluster}}` becomes `checkout-prod-us` in the query for member prod-us.
-    let workload = &member.map_or_else(|| workload.to_owned(), |member| workload.replace(CLUSTER_PLACEHOLDER, member));
-    template.render(PlaceholderValues {
-        cluster: member.unwrap_or_default(),
-        namespace,
-        workload,
-        revision: run.revision.as_str(),
-        labels: inputs.labels_of(member.unwrap_or_default()),
-        window_seconds,
-    })
 }

@@ -1,14 +1,15 @@
 //! Computes which measurements are due, and when.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ActiveGate;
 use super::control_group::compared_members;
-use super::preflight::ActivePreflight;
-use super::request::{DueMeasurements, MeasurementRequest, QueryTarget, render_query};
+use super::preflight::{self, Preflight};
+use super::request::{DueMeasurements, MeasurementRequest, QueryTarget};
 use super::series::Series;
 use crate::gate::comparison::GroupMember;
-use crate::{Inputs, Millis, RolloutState, Rule, Sample, SampleKey, Template};
+use crate::gate::ranges::Timing;
+use crate::{Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template};
 
 /// Returns the measurements that are due now, and when the next one is due.
 ///
@@ -16,11 +17,16 @@ use crate::{Inputs, Millis, RolloutState, Rule, Sample, SampleKey, Template};
 /// rollout never disables its gate.
 pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
     // A deleted rollout makes no further progress.
-    let run = state.run().filter(|_| !state.header.deleting);
-    if let Some(preflight) = run.and_then(ActivePreflight::of) {
-        return preflight.due(inputs);
+    let Some(run) = state.run().filter(|_| !state.header.deleting) else { return DueMeasurements::default() };
+    let mut due = gate_measurements_due(run, state, inputs);
+    if let Some(preflight) = Preflight::of(run, inputs) {
+        preflight.add_due(state, &mut due);
     }
-    let (pause, background) = (run.and_then(ActiveGate::of), run.and_then(ActiveGate::in_background));
+    due
+}
+
+fn gate_measurements_due(run: &Run, state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
+    let (pause, background) = (ActiveGate::of(run), ActiveGate::in_background(run));
     // During a pause, its gate sets the schedule and its measurements count toward both gates.
     let Some(active) = pause.or(background) else { return DueMeasurements::default() };
     // Use a time that is not earlier than the last decision, as decisions do, in case the clock moved backward.
@@ -28,15 +34,37 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     let all_series = active.series(state, inputs);
     let obsolete = obsolete_series((pause, background), &all_series, inputs);
     let mut due = DueMeasurements { obsolete, ..DueMeasurements::default() };
+    let mut ranges = BTreeMap::new();
     for series in all_series {
         let at = due_at(&active, &series);
         let next = if at <= now { next_measurement_at(&active, now) } else { at };
         due.next_at = due.next_at.into_iter().chain([next]).min();
         if at <= now {
-            due.requests.push(build_request(series, (&active, background.as_ref()), (state, inputs), now));
+            let metric = series.metric;
+            let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
+            let request = build_request(series, (&active, background.as_ref()), (state, inputs), now);
+            let range_violation = check_ranges(ranges.entry(&metric.name).or_insert_with(scan), &request, run, state);
+            due.requests.push(MeasurementRequest { range_violation, ..request });
         }
     }
     due
+}
+
+/// Returns why the queries of a request, which read `ranges`, would not measure the new revision (rule 25).
+fn check_ranges(
+    ranges: &[QueryRanges],
+    request: &MeasurementRequest,
+    run: &Run,
+    state: &RolloutState,
+) -> Option<String> {
+    let assigned_at = |name: &String| state.members.get(name).map(|record| record.assigned_at);
+    let changed_at = match &request.key.member {
+        Some(member) => assigned_at(member),
+        None => state.started_members().iter().filter_map(assigned_at).min(),
+    };
+    let changed = (request.at - changed_at.unwrap_or_default().max(run.started_at)) / 1000;
+    let timing = Timing { now: request.at / 1000, window: request.window_seconds, changed };
+    ranges.iter().find_map(|ranges| ranges.violation(timing)).map(|violation| format!("the query {violation}"))
 }
 
 fn obsolete_series(
@@ -46,7 +74,11 @@ fn obsolete_series(
 ) -> Vec<SampleKey> {
     let measured: BTreeSet<&SampleKey> = measured.iter().map(|series| &series.key).collect();
     let gate_of = |key: &SampleKey| if key.background { background } else { pause };
-    let is_old = |key: &SampleKey, sample: &Sample| gate_of(key).is_none_or(|active| sample.gate != active.id);
+    let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
+        // The status shows the warnings of a preflight until the next run.
+        preflight::SERIES => pause.or(background).is_some_and(|active| sample.gate.run != active.id.run),
+        _ => gate_of(key).is_none_or(|active| sample.gate != active.id),
+    };
     let obsolete_samples = inputs.samples.iter().filter(|(key, sample)| is_old(key, sample) && !measured.contains(key));
     obsolete_samples.map(|(key, _)| key.clone()).collect()
 }
@@ -72,7 +104,8 @@ fn build_request(
     let Series { metric, key, since, first_at: _, sample: _, run: _ } = series;
     let seconds_since = |since: Millis| now.saturating_sub(since).max(0) / 1000;
     let render = |template: &Template, member: Option<&str>, window: i64| {
-        render_query(template, active.run, (inputs, member), window)
+        let query = active.run.render_query(template, (inputs, member), window);
+        query.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
     };
     let member = key.member.as_deref();
     let window = round_window(seconds_since(since));
@@ -92,7 +125,7 @@ fn build_request(
             compared.iter().flat_map(good_and_total_queries).collect()
         }
     };
-    let revision = active.run.revision.clone();
+    let queries: Result<Vec<_>, String> = queries.into_iter().collect();
     let target = match &key.member {
         Some(member) if !active.gate.from.is_hub() => QueryTarget::Member(member.clone()),
         _ => QueryTarget::Source(active.gate.source.clone()),
@@ -108,11 +141,14 @@ fn build_request(
         gate,
         step_number: (gate.step + 1).min(active.run.step_number()),
         background_series,
-        revision,
+        revision: active.run.revision.clone(),
         target,
-        queries,
+        unresolved: queries.as_ref().err().cloned(),
+        preflight: None,
+        queries: queries.unwrap_or_default(),
         at: now,
         window_seconds,
+        range_violation: None,
         metric,
         compared,
         interval,

@@ -73,7 +73,7 @@ impl<'a> ActiveGate<'a> {
 }
 
 /// Formats the message for a query that finds no requests to a healthy workload, on one member or across all of them.
-pub(crate) fn format_no_requests(payload: &Payload, member: Option<&str>, query: &str) -> String {
+pub(super) fn format_no_requests(payload: &Payload, member: Option<&str>, query: &str) -> String {
     let location = member.map(|member| format!(" on cluster {member}")).unwrap_or_default();
     let (workload, query) = (format::workload(payload), format::truncate_middle(query, MAX_QUERY_CHARS));
     format!(

@@ -36,7 +36,8 @@ fn has_late_joiners(draft: &Draft<'_>, selection: &MemberSelection) -> bool {
 
 fn may_proceed(draft: &Draft<'_>, rollout: &Rollout) -> bool {
     let has_metric_source = missing_source(rollout, &draft.inputs.gates).is_none();
-    let is_blocked = draft.has_more || rollout.paused || !has_metric_source || !draft.inputs.hub_fresh;
+    let is_held = (rollout.paused || !has_metric_source) && !draft.state.run().is_some_and(Run::is_restoring);
+    let is_blocked = draft.has_more || is_held || !draft.inputs.hub_fresh;
     let desired_revision = rollout.payload.as_ref().map(|payload| &payload.revision);
     !is_blocked && draft.active_run().is_some_and(|run| Some(&run.revision) == desired_revision)
 }
@@ -154,7 +155,10 @@ fn mark_succeeded(draft: &mut Draft<'_>, healthy_count: usize) {
     let Some(latest) = &draft.state.latest else { return };
     let records = &draft.state.members;
     let tolerated = format::tolerated_suffix(&latest.failed_members(records));
-    let (unreachable, cordoned) = latest.deferred_members(records, draft.inputs);
+    let (mut unreachable, cordoned) = latest.deferred_members(records, draft.inputs);
+    unreachable.retain(|name| draft.inputs.is_unreachable(name));
+    // The catch-up after a restoring run starts in the next decision, which returns to the limits of the spec.
+    draft.has_more |= latest.run.restoring;
     let deferred = format::deferred_suffix((&unreachable, &cordoned));
     let partial = format::partial_suffix(&latest.partial_members(records));
     let Some(run) = draft.active_run_mut() else { return };
@@ -198,14 +202,19 @@ pub(super) fn advance_catch_up_waves(draft: &mut Draft<'_>, kind: CampaignKind, 
     while may_catch_up(draft, kind, rollout) && start_wave(draft, kind) {}
 }
 
+/// Returns whether a member is left for another catch-up wave, and no member is in progress.
+pub(super) fn can_start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
+    draft.state.campaign(kind).is_some_and(|campaign| !campaign.unstarted_members().is_empty())
+        && draft.tally(kind).is_some_and(Tally::is_settled)
+}
+
 /// Starts a wave sized to the concurrency limit. Returns `false` if no member is left or a member is still in progress.
 fn start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
-    let Some(campaign) = draft.state.campaign(kind) else { return false };
-    let (started, planned) = (campaign.wave_end, campaign.members.len());
-    if started >= planned || !draft.tally(kind).is_some_and(Tally::is_settled) {
+    if !can_start_wave(draft, kind) {
         return false;
     }
     let Some(campaign) = draft.state.campaign_mut(kind) else { return false };
+    let (started, planned) = (campaign.wave_end, campaign.members.len());
     let limit = campaign.run.limits.concurrency.max(concurrency_limit(campaign.run.strategy.max_concurrency, planned));
     let end = planned.min(started + limit);
     let names = format::named_clusters(campaign.members.get(started..end).unwrap_or_default());

@@ -12,9 +12,9 @@ use crds::{Intent, OnDrift};
 use super::domains::DomainLimits;
 use super::draft::Draft;
 use super::{advance, build_assignment, gate};
+use crate::analysis::Preflight;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::MAX_MEMBERS_PER_DECISION;
-use crate::model::run::Preflight;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, earlier_rollback_deadline};
 use crate::recovery::belongs_to_run;
@@ -29,22 +29,33 @@ pub(super) fn assign_members(draft: &mut Draft<'_>, kind: CampaignKind, rollout:
     let Some(tally) = draft.tally(kind) else { return };
     let is_blocked = run.is_progressing() && tally.blocks_progress(&run);
     let (nothing_updated, capacity) = (run.step == 0 && tally.assigned == 0, tally.capacity(&run));
-    // Failure domain limits and the gate preflight choose among all ready members. Otherwise list only as many as can
-    // be assigned. The list may exceed the per-decision maximum by one, so that `has_more` is set if members remain.
-    let needs_all_ready_members = run.gating.preflight != Preflight::Done
-        || rollout.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
+    // Failure domain limits choose among all ready members. Otherwise list only as many as can be assigned. The list
+    // may exceed the per-decision maximum by one, so that `has_more` is set if members remain.
+    let needs_all_ready_members = rollout.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
     let limit =
         if needs_all_ready_members && capacity > 0 { usize::MAX } else { capacity.min(MAX_MEMBERS_PER_DECISION + 1) };
     let ready_members: Vec<String> = tally.groups.in_category(MemberCategory::Ready).take(limit).cloned().collect();
     assign_observe(draft, kind, rollout, &run, nothing_updated);
+    // A member with an unresolved placeholder does not hold a catch-up, so its wave may have just ended.
+    draft.has_more |= advance::may_catch_up(draft, kind, rollout) && advance::can_start_wave(draft, kind);
     if ready_members.is_empty() {
         return;
     }
     let has_gate_failed = run.is_progressing() && gate::has_failed(draft);
-    let is_held = rollout.paused || is_blocked || has_gate_failed;
-    if !is_held && gate::advance_preflight(draft, rollout, &run, &ready_members) {
-        assign_apply(draft, kind, rollout, &run, (ready_members, capacity));
+    let is_held = (rollout.paused && !run.is_restoring()) || is_blocked || has_gate_failed;
+    if !is_held {
+        let admitted = admit_by_preflight(draft, kind, &run, ready_members);
+        assign_apply(draft, kind, rollout, &run, (admitted, capacity));
     }
+}
+
+/// Returns the members that the preflight lets the run update now (rule 26).
+fn admit_by_preflight(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, ready_members: Vec<String>) -> Vec<String> {
+    let Some(preflight) = Preflight::of(run, draft.inputs) else { return ready_members };
+    if preflight.find_unresolved_control(&draft.state).is_some() {
+        return Vec::new();
+    }
+    draft.tally(kind).map_or_else(Vec::new, |tally| preflight.admit(tally, ready_members))
 }
 
 /// Returns whether the run may write assignments: it is progressing toward the desired revision, or it allows a
@@ -69,7 +80,8 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
             continue;
         }
         let is_unchanged = draft.state.members.get(name).is_none_or(|record| record.updated == UpdateStatus::No);
-        let is_allowed = (!rollout.paused || (nothing_updated && is_unchanged)) && !draft.inputs.is_cordoned(name);
+        let is_paused = rollout.paused && !run.is_restoring();
+        let is_allowed = (!is_paused || (nothing_updated && is_unchanged)) && !draft.inputs.is_cordoned(name);
         // After a store loss, each agent uploads the assignments that it holds. Assigning before that upload would
         // overwrite them.
         let is_assignable = draft.inputs.has_uploaded(name) && !draft.inputs.is_agent_too_old(run, name);

@@ -19,7 +19,9 @@ use crate::{AssignmentPolicy, MemberStage, Outage, Reachability, Run, UpdateStat
 /// target), unless a change was already applied.
 pub(super) fn observe(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
     let policy = run.observe_policy();
+    let accepted_hash = accepted_hash(draft, name);
     draft.update_record(kind, name, |record| {
+        record.accepted_hash = accepted_hash;
         record.stage = MemberStage::Observing;
         record.policy = policy;
         if record.updated == UpdateStatus::Maybe {
@@ -75,9 +77,10 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, na
 }
 
 /// Assigns `Withdraw`, which makes the member forget the rollout regardless of its current assignment.
-pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec) {
+pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, retain_snapshot: bool) {
     let (fence, on_drift) = (Fence::default(), OnDrift::default());
-    push_assignment(draft, RolloutAssignmentSpec { intent: Intent::Withdraw, fence, on_drift, ..current.clone() });
+    let spec = RolloutAssignmentSpec { intent: Intent::Withdraw, fence, on_drift, ..current.clone() };
+    push_assignment(draft, RolloutAssignmentSpec { inherited: None, retain_snapshot, ..spec });
 }
 
 /// Reissues a member's assignment with a new policy and a new assignment fence, which makes the agent start over. The
@@ -95,6 +98,26 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
     let mut spec = RolloutAssignmentSpec { fence: Fence::default(), ..current.clone() };
     policy.write_to(&mut spec);
     push_assignment(draft, spec);
+}
+
+/// Returns whether a member has been healthy with exactly the content that it gets in `run`, a run of the accepted
+/// revision. Labels may have changed since, so that other overrides apply.
+pub(super) fn has_run_content(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
+    let is_same = |hash| build_spec(draft, run, name, Intent::Apply, None).content_hash() == Some(hash);
+    // After a store loss, only the previous state is known.
+    let ran_images =
+        |previous: PreviousState| previous.healthy && draft.inputs.runs_revision(run, name, &previous.images);
+    accepted_hash(draft, name).is_some_and(is_same) || previous_state_of(draft, name).is_some_and(ran_images)
+}
+
+/// Returns the content hash with which a member was last healthy at an accepted revision.
+fn accepted_hash(draft: &Draft<'_>, name: &str) -> Option<String> {
+    let record = draft.state.members.get(name)?;
+    let has_converged = matches!(record.stage, MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. });
+    let accepted = draft.state.header.accepted_revision.as_ref();
+    let current = draft.inputs.assignments.get(name).map(|assignment| &assignment.spec);
+    let current = current.filter(|spec| has_converged && Some(&spec.revision) == accepted);
+    current.map_or_else(|| record.accepted_hash.clone(), RolloutAssignmentSpec::content_hash)
 }
 
 fn previous_state_of(draft: &Draft<'_>, name: &str) -> Option<PreviousState> {
@@ -136,6 +159,7 @@ fn build_spec(
     });
     RolloutAssignmentSpec {
         member: member.to_owned(),
+        binding: draft.inputs.binding(member).cloned().unwrap_or_default(),
         rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number },
         revision: run.revision.clone(),
         intent,
@@ -145,6 +169,8 @@ fn build_spec(
         on_behalf_of,
         expected_hash: None,
         previous,
+        inherited: draft.state.members.get(member).and_then(|record| record.inherited.clone()),
+        retain_snapshot: false,
         deadline_seconds: run.strategy.failure_rules.progress_deadline_seconds,
         on_deadline: OnDeadline::Hold,
         on_drift: OnDrift::Repair,

@@ -6,7 +6,7 @@
 use crds::{Intent, RolloutAssignment};
 
 use super::draft::Draft;
-use super::{claims, membership, observe, rollback};
+use super::{claims, inherit, membership, observe, rollback};
 use crate::MemberStage;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
@@ -33,8 +33,23 @@ pub(super) fn advance_deletion(draft: &mut Draft<'_>) {
 
 fn withdraw_all(draft: &mut Draft<'_>) {
     for name in draft.state.members.keys().cloned().collect::<Vec<_>>() {
-        if !must_roll_back_first(draft, &name) {
-            membership::withdraw_member(draft, &name);
+        if must_roll_back_first(draft, &name) {
+            continue;
+        }
+        let is_retained = inherit::retain_previous_state(draft, &name);
+        let assignment = draft.inputs.assignments.get(&name);
+        // Forgetting a member takes all of its operations in the transaction.
+        if is_retained && assignment.is_none_or(|assignment| assignment.spec.intent == Intent::Withdraw) {
+            draft.has_more = true;
+        } else {
+            membership::withdraw_member(draft, &name, is_retained);
+            // The stage `Withdrawing` no longer shows that the member had settled.
+            let is_withdrawn = !is_retained && draft.changed_members.contains(&name);
+            if let Some(record) =
+                draft.record_mut(&name).filter(|record| is_withdrawn && record.stage == MemberStage::Withdrawing)
+            {
+                record.forget_previous();
+            }
         }
     }
     let is_committed = |name: &String| {

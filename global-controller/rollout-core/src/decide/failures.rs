@@ -14,7 +14,7 @@ use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::model::state;
 use crate::progress::reports::{current_report, member_problem};
-use crate::progress::tally::MemberCategory;
+use crate::progress::tally::{MemberCategory, describe_unhealthy};
 use crate::{FailureCause, MemberProblem, MemberStage, Run, Stage};
 
 /// The maximum length of the stored cause of the first member failure.
@@ -55,7 +55,8 @@ fn handle_member_failures(draft: &mut Draft<'_>, kind: CampaignKind) {
     }
     for name in unhealthy {
         let problem = reported_problem(draft, &run, &name);
-        fail_member(draft, kind, &run, &problem, "was unhealthy for 60s");
+        let reason = describe_unhealthy(draft.state.members.get(&name), &run.strategy.failure_rules);
+        fail_member(draft, kind, &run, &problem, &format!("was {reason}"));
     }
     if kind == CampaignKind::Latest
         && let Some(cause) = failure_budget_violation(draft)

@@ -79,6 +79,7 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let firing_alerts = alerts::firing_alerts(&view, waiting_reason.as_ref(), catch_up_hold_reason.as_ref());
     let tallies = view.into_tallies();
     draft.restore_tallies(tallies);
+    end_restore(draft, waiting_reason.as_ref());
     let run_hold_reason = waiting_reason.filter(WaitingOn::is_hold);
     let last_reason = draft.state.header.held_for.take();
     draft.state.header.held_for = emit_event_if_hold_changed(draft, last_reason.as_deref(), run_hold_reason.as_ref());
@@ -88,6 +89,21 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let header = &mut draft.state.header;
     header.alerts.raise(firing_alerts.keys(), draft.inputs.now);
     header.alerts.resolve_others(&firing_alerts, draft.inputs.now);
+}
+
+/// Lets a restoring run that has succeeded be shown as `Succeeded` once its catch-up is over. Deferred members are
+/// tolerated as in any run, unless they may still run the reverted revision.
+fn end_restore(draft: &mut Draft<'_>, waiting: Option<&WaitingOn>) {
+    let state = &draft.state;
+    let is_over = || match waiting {
+        Some(WaitingOn::Deferred { .. }) => !state.members.values().any(|record| record.stage.has_pending_rollback()),
+        other => other.is_none(),
+    };
+    if state.run().is_some_and(|run| run.restoring && run.is_finished() && is_over())
+        && let Some(run) = draft.run_mut(CampaignKind::Latest)
+    {
+        run.restoring = false;
+    }
 }
 
 /// Emits a warning Event if `hold` is new or its reason differs from `last_reason`, so that an ongoing hold does not
@@ -101,7 +117,7 @@ fn emit_event_if_hold_changed(
 ) -> Option<String> {
     let hold = hold?;
     if last_reason != Some(hold.reason()) {
-        let message = hold.message(&draft.state.header.name);
+        let message = hold.message_with_problem(&draft.state.header.name, draft.inputs);
         draft.emit_event(EventKind::Warning, hold.reason(), &message);
     }
     Some(hold.reason().to_owned())

@@ -1,55 +1,14 @@
-//! Syncs the run's gate with the spec, runs the gate preflight, and restarts the pause when the gate changes.
+//! Syncs the run's gate with the spec, and restarts the pause when the gate changes.
 //!
-//! The [`Preflight`] checks that the default gate's query finds requests before any member is updated. The functions
-//! here change the [`Draft`], the decision under construction.
-
-use crds::Verdict;
+//! The functions here change the [`Draft`], the decision under construction.
 
 use super::draft::Draft;
 use super::timer;
-use crate::analysis::{ActivePreflight, GateEvaluation};
+use crate::analysis::GateEvaluation;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::model::run::Preflight;
-use crate::progress::reports::current_report;
 use crate::progress::tally::MemberCategory;
-use crate::{Gate, MemberStage, Rollout, Run, Stage};
-
-/// Advances the gate preflight and returns whether the `ready_members` may be updated.
-///
-/// The preflight runs against a ready member whose workload is serving. It is skipped if no workload is serving or an
-/// earlier run has updated members, so that a fix never waits for metrics. It is also skipped if the spec sets
-/// `analysis`, because its author knows which metrics the workload has.
-pub(super) fn advance_preflight(draft: &mut Draft<'_>, rollout: &Rollout, run: &Run, ready_members: &[String]) -> bool {
-    if run.gating.preflight == Preflight::Done {
-        return true;
-    }
-    let any_updated = || draft.state.members.values().any(|record| draft.state.is_updated(record));
-    let is_required = rollout.analysis.is_none() && run.can_run_preflight() && !any_updated();
-    let is_serving = |name: &&String| {
-        let reported = current_report(run, name, MemberStage::Observing, draft.inputs);
-        let observed = reported.and_then(|(_, report)| report.workload.as_ref());
-        observed.is_some_and(|observed| observed.is_serving(&run.payload))
-    };
-    let serving_members: Vec<&String> = ready_members.iter().filter(is_serving).collect();
-    let preflight = match (&run.gating.preflight, serving_members.first().filter(|_| is_required)) {
-        (_, None) => Preflight::Done,
-        (Preflight::InProgress { member, .. }, _) if serving_members.contains(&member) => {
-            let latest_sample = ActivePreflight::of(run).and_then(|preflight| preflight.sample(draft.inputs));
-            if latest_sample.is_some_and(|sample| sample.verdict == Verdict::Pass) {
-                Preflight::Done
-            } else {
-                run.gating.preflight.clone()
-            }
-        }
-        (_, Some(first)) => Preflight::InProgress { member: (*first).clone(), since: draft.inputs.now },
-    };
-    let is_done = preflight == Preflight::Done;
-    if let Some(run) = draft.active_run_mut() {
-        run.gating.preflight = preflight;
-    }
-    is_done
-}
+use crate::{Gate, Rollout, Stage};
 
 /// Syncs the gate with the spec. A change restarts the current pause or soak in full.
 ///
@@ -64,6 +23,8 @@ pub(super) fn sync_gate(draft: &mut Draft<'_>, rollout: &Rollout) {
         return restart_after_degradation(draft);
     }
     run.gating.gate = desired_gate;
+    // Member categories depend on the gate's placeholders.
+    drop(draft.take_tallies());
     restart_gate(draft, "GateChanged", "Pause restarted: the analysis changed");
 }
 

@@ -27,7 +27,9 @@ pub(super) fn update_history(state: &mut RolloutState, before: &RolloutState, hi
         }
         close_superseded_runs(history, before.run(), run);
         let (outcome, finished_at) = (outcome_of(run), run.finished_at);
-        if history.runs.last().is_some_and(|entry| entry.outcome != outcome) {
+        // A run that failed with `rollback.scope: Member` keeps its outcome when a revert rolls it back.
+        let is_final = |recorded| recorded == Some(RunOutcome::Failed) && run.is_rolled_back();
+        if history.runs.last().is_some_and(|entry| entry.outcome != outcome && !is_final(entry.outcome)) {
             let reason = state.latest.as_ref().map(|latest| end_reason(state, latest)).unwrap_or_default();
             if let Some(entry) = state.history.runs.last_mut() {
                 (entry.outcome, entry.finished_at) = (outcome, finished_at);
@@ -56,6 +58,7 @@ fn outcome_of(run: &Run) -> Option<RunOutcome> {
     let aborted_or = |otherwise| if run.failure.aborted_by.is_some() { RunOutcome::Aborted } else { otherwise };
     match run.stage {
         Stage::Succeeded => Some(RunOutcome::Succeeded),
+        Stage::RolledBack if run.failure.reverted => Some(RunOutcome::Reverted),
         Stage::RolledBack => Some(aborted_or(RunOutcome::RolledBack)),
         Stage::Failed => Some(aborted_or(RunOutcome::Failed)),
         Stage::Halted => Some(RunOutcome::Failed),
@@ -85,7 +88,7 @@ fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
             format!("{no_change_prefix}{} healthy{partial}{tolerated}{pending}{skipped}", format::clusters(on_revision))
         }
         Stage::RolledBack => run.describe_failure(),
-        Stage::Failed => format!("{}; not all clusters rolled back in time", run.describe_failure()),
+        Stage::Failed => format!("{}; not all clusters could be rolled back", run.describe_failure()),
         Stage::Halted => format!("{}; healthy clusters kept the revision", run.describe_failure()),
         _ => String::new(),
     }

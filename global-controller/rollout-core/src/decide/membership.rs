@@ -11,7 +11,7 @@ use crds::{Intent, ReportOutcome};
 use super::build_assignment;
 use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
-use crate::model::decision::Command;
+use crate::model::decision::{Command, EventKind};
 use crate::{MemberSelection, MemberStage};
 
 /// Withdraws from every member that has a record but is not in the plan. Returns whether there is any such member.
@@ -30,7 +30,7 @@ pub(super) fn withdraw_leavers(draft: &mut Draft<'_>, selection: &MemberSelectio
     for name in leavers {
         let is_skipped = draft.state.stage_of(&name) == MemberStage::Skipped && selected.contains(name.as_str());
         if !is_skipped && !contested.contains(&name) && !must_keep_assignment(draft, &name) {
-            withdraw_member(draft, &name);
+            withdraw_member(draft, &name, false);
         }
     }
     true
@@ -48,7 +48,8 @@ fn must_keep_assignment(draft: &Draft<'_>, name: &str) -> bool {
     let is_withdrawing = record.stage == MemberStage::Withdrawing;
     // Only the agent knows the previous state of manifests, and only until the withdrawal.
     let agent_has_previous_state = draft.state.run().is_some_and(|run| run.payload.workload().is_none());
-    let may_roll_back = is_updated && in_progress && (is_withdrawing || agent_has_previous_state);
+    let may_roll_back =
+        is_updated && in_progress && (is_withdrawing || agent_has_previous_state || record.inherited.is_some());
     record.stage.has_pending_rollback() || (is_updated && draft.state.rolling_back_run().is_some()) || may_roll_back
 }
 
@@ -60,9 +61,53 @@ pub(super) fn forget_deleted_members(draft: &mut Draft<'_>) {
     }
 }
 
+/// Forgets members that were bound to another cluster since their assignment was made, so that the new cluster is
+/// observed afresh and never gets the old one's previous state (rule 53).
+///
+/// Returns `true` if there is any such member, in which case the decision does nothing else and sets `has_more`.
+pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
+    let inputs = draft.inputs;
+    // Only reports change in an incremental decision.
+    if draft.dirty_members.is_some() {
+        return false;
+    }
+    for (name, assignment) in inputs.assignments.iter() {
+        let old = &assignment.spec.binding;
+        if inputs.binding(name).is_none_or(|binding| binding.serial <= old.serial) {
+            continue;
+        }
+        draft.has_more = true;
+        if !draft.reserve_member(name) {
+            break;
+        }
+        reopen_wave(draft, name);
+        forget_member(draft, name);
+        if !old.is_unset() {
+            let message = format!("Cluster {name} has a new binding. Its previous state and reports were discarded.");
+            draft.emit_event(EventKind::Normal, "MemberRebound", &message);
+        }
+    }
+    draft.has_more
+}
+
+/// Accounts for a rebound member whose update the run had counted. The current step is repeated, so that its pause and
+/// gate cover the new cluster. After the run, the member catches up.
+fn reopen_wave(draft: &mut Draft<'_>, name: &str) {
+    let stage = draft.state.stage_of(name);
+    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| stage.is_assigned() || stage.is_rollback_assigned())
+    else {
+        return;
+    };
+    if run.is_progressing() {
+        run.stage = crate::Stage::Updating;
+    } else {
+        run.caught_up += 1;
+    }
+}
+
 /// Advances the removal of a member: writes the withdrawal, then forgets the member once it acknowledges. A member
-/// without an agent is forgotten immediately.
-pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str) {
+/// without an agent is forgotten immediately. With `retain_snapshot`, the agent keeps the previous state of manifests.
+pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot: bool) {
     let has_agent = draft.inputs.has_agent(name);
     match draft.inputs.assignments.get(name).filter(|_| has_agent) {
         Some(assignment) if assignment.spec.intent == Intent::Withdraw => {
@@ -76,7 +121,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str) {
                 draft.state.members.get(name).is_some_and(|record| record.stage == MemberStage::Withdrawing);
             if !is_withdrawing && draft.reserve_member(name) {
                 draft.update_record(CampaignKind::Latest, name, |record| record.stage = MemberStage::Withdrawing);
-                build_assignment::withdraw(draft, &assignment.spec);
+                build_assignment::withdraw(draft, &assignment.spec, retain_snapshot);
             }
         }
         None => forget_member(draft, name),

@@ -4,15 +4,18 @@
 //! run or the catch-up) at a time. A full decision examines all members, and an incremental one only those whose inputs
 //! may have changed.
 
-use crds::{Intent, PreviousState, ReportOutcome, Revision, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Intent, PodState, PreviousState, ReportOutcome, Revision, RolloutAssignment, RolloutAssignmentStatus};
 
 use super::draft::Draft;
+use super::inherit;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{EventKind, MAX_MEMBERS_PER_DECISION};
 use crate::progress::reports::{current_report, proves_health, rollback_report};
 use crate::progress::rollback::proves_rollback;
-use crate::{MemberRecord, MemberStage, Millis, Outage, Reachability, RollbackCheck, Run, Stage, UpdateStatus};
+use crate::{
+    MemberRecord, MemberStage, Millis, Outage, Reachability, RollbackCheck, Run, Stability, Stage, UpdateStatus,
+};
 
 /// Processes the reports of the members in a campaign's started waves and of all members that are rolling back, then
 /// records which members are unreachable.
@@ -113,6 +116,11 @@ fn update_rollback_check(draft: &mut Draft<'_>) {
 /// Records which members have finished rolling back, regardless of the plan or of the run that assigned the rollback.
 pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
+    let unverified =
+        draft.dirty_records().filter(|(_, record)| record.stage.has_pending_rollback() && record.inherited.is_some());
+    for name in unverified.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        inherit::replace_outdated_previous(draft, &name);
+    }
     let pending = draft.dirty_records().filter(|(_, record)| record.stage.has_pending_rollback());
     let completed = pending.filter_map(|(name, record)| {
         let (assignment, report) = rollback_report(name, inputs)?;
@@ -144,7 +152,7 @@ fn record_after_report(
     let is_healthy = proves_health(assignment, report);
     // A report without a workload observation says nothing about the pods.
     if let Some(workload) = report.workload.as_ref().filter(|_| record.stage.is_assigned()) {
-        next.idle = is_healthy && workload.desired == 0;
+        next.idle = is_healthy && (workload.desired == 0 || workload.scaled_to_zero);
         next.partial = is_healthy && workload.partial;
     }
     let awaits_pod_deletion =
@@ -160,17 +168,13 @@ fn record_after_report(
             *since = now;
         }
     }
+    update_previous(&mut next, &assignment.spec.revision, report);
     match (record.stage, report.outcome) {
-        (MemberStage::Observing, ReportOutcome::Observed) if record.updated == UpdateStatus::No => {
-            next.previous = report.workload.as_ref().map(PreviousState::from_observation);
-        }
         (MemberStage::Applying { .. }, ReportOutcome::PreviousChanged) => {
             // Nothing was applied, so observe the current state again.
             next.stage = MemberStage::Planned;
             if record.updated == UpdateStatus::Maybe && report.applied_hash.is_none() {
-                next.updated = UpdateStatus::No;
-                next.previous = None;
-                next.containers.clear();
+                next.forget_previous();
             }
         }
         (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, _) if is_healthy => {
@@ -191,7 +195,54 @@ fn record_after_report(
         }
         _ => {}
     }
+    update_stability(record.stage, &mut next, (report, is_healthy), now);
     next
+}
+
+/// Tracks the disruptions and pod failures of a member whose stage was `before` (rule 28).
+fn update_stability(
+    before: MemberStage,
+    next: &mut MemberRecord,
+    (report, is_healthy): (&RolloutAssignmentStatus, bool),
+    now: Millis,
+) {
+    match (before, next.stage) {
+        (MemberStage::Applying { .. }, _) => next.stability = Stability::default(),
+        (MemberStage::Unhealthy { .. }, _) if is_healthy => {
+            // A disruption says nothing about the revision, so `minReadySeconds` and `{{window}}` do not restart.
+            // Otherwise, a busy autoscaler would keep a gate from ever collecting its evidence.
+            if let Some(since) = next.stability.end() {
+                (next.stage, next.ready_since) = (MemberStage::Healthy { since }, None);
+            }
+        }
+        (_, MemberStage::Unhealthy { .. }) if report.outcome != ReportOutcome::Accepted => {
+            if let MemberStage::Healthy { since } = before {
+                next.stability.begin(since, pod_state(report));
+            }
+            next.stability.record(pod_state(report), now);
+        }
+        _ => {}
+    }
+}
+
+/// Returns the state of the pods of a member that has the revision applied but is not healthy.
+fn pod_state(report: &RolloutAssignmentStatus) -> Option<PodState> {
+    report.workload.as_ref().filter(|_| report.outcome == ReportOutcome::Progressing)?.pod_state
+}
+
+/// Records the previous state of a member that is observed, and that an inherited one is final once `revision` is
+/// applied.
+fn update_previous(next: &mut MemberRecord, revision: &Revision, report: &RolloutAssignmentStatus) {
+    match (next.stage, report.outcome, &report.workload) {
+        (MemberStage::Observing, ReportOutcome::Observed, Some(observed)) => {
+            inherit::verify_inherited(next, observed);
+            if next.updated == UpdateStatus::No {
+                next.previous = Some(PreviousState::from_observation(observed, revision));
+            }
+        }
+        (stage, ..) if stage.is_assigned() && report.applied_hash.is_some() => next.inherited = None,
+        _ => {}
+    }
 }
 
 /// Marks a member as healthy once it has been healthy for long enough.
@@ -215,6 +266,12 @@ fn emit_stage_event(
 ) {
     let detail = format::truncate_middle(&report.message, format::MAX_PROBLEM_CHARS);
     match stages {
+        (MemberStage::Healthy { .. }, MemberStage::Unhealthy { .. })
+            if pod_state(report) == Some(PodState::Disrupted) =>
+        {
+            let message = format!("Cluster {name} is disrupted, but no pod is failing ({detail})");
+            draft.emit_event(EventKind::Normal, "MemberDisrupted", &message);
+        }
         // Drift has its own Event, which is emitted in every stage.
         (MemberStage::Healthy { .. }, MemberStage::Unhealthy { .. }) if !report.is_drifted() => {
             let message = format!("Cluster {name} is no longer healthy ({}: {detail})", report.outcome.as_str());

@@ -9,7 +9,7 @@ use super::{build_assignment, membership};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::progress::rollback::RollbackCategory;
+use crate::progress::rollback::{RollbackCategory, members_without_known_good};
 use crate::progress::tally::{MemberCategory, Tally};
 use crate::{MemberStage, Run, Stage};
 
@@ -89,21 +89,30 @@ fn end_rollback(draft: &mut Draft<'_>) {
     let (overdue, deferred) =
         (progress.groups.names(RollbackCategory::Overdue), progress.groups.names(RollbackCategory::Deferred));
     let rolled_back = progress.count(RollbackCategory::RolledBack);
+    let unchanged: Vec<String> = members_without_known_good(&draft.state, draft.inputs).into_iter().cloned().collect();
     let now = draft.inputs.now;
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
     run.finished_at = Some(now);
-    run.stage = if overdue.is_empty() { Stage::RolledBack } else { Stage::Failed };
+    run.stage = if overdue.is_empty() && unchanged.is_empty() { Stage::RolledBack } else { Stage::Failed };
     let number = run.number;
+    let (kind, reason) =
+        if run.failure.reverted { (EventKind::Normal, "RevertCompleted") } else { (EventKind::Warning, "RolledBack") };
     let deferred = deferred_suffix(&deferred);
     if overdue.is_empty() {
+        // Every member is at its previous state, so the next run records a new one.
         draft.state.header.settled_run = number;
+    }
+    if overdue.is_empty() && unchanged.is_empty() {
         let message = format!("Run {number} rolled back on {}{deferred}", format::clusters(rolled_back));
-        draft.emit_event(EventKind::Warning, "RolledBack", &message);
+        draft.emit_event(kind, reason, &message);
     } else {
-        let message = format!(
-            "Rollback of run {number} incomplete on {}: deadline exceeded; {rolled_back} rolled back{deferred}",
-            format::named_clusters(&overdue)
-        );
+        let (members, cause) = if overdue.is_empty() {
+            (unchanged, "the revision was already running before the run".to_owned())
+        } else {
+            (overdue, format!("deadline exceeded; {} rolled back", rolled_back.saturating_sub(unchanged.len())))
+        };
+        let message =
+            format!("Rollback of run {number} incomplete on {}: {cause}{deferred}", format::named_clusters(&members));
         draft.emit_event(EventKind::Warning, "RollbackIncomplete", &message);
         draft.state.header.held_for = Some("RollbackIncomplete".to_owned());
     }

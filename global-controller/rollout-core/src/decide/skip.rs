@@ -69,7 +69,7 @@ pub(super) fn has_skipped_member_with_workload(draft: &Draft<'_>, desired_member
 /// joined since then belong to the next wave.
 pub(super) fn refill_wave(draft: &mut Draft<'_>, previous_end: usize, skipped: &[MemberProblem]) {
     let Some(latest) = draft.state.latest.as_mut().filter(|_| !skipped.is_empty()) else { return };
-    if latest.run.stage == Stage::Updating {
+    if latest.run.stage == Stage::Updating && !latest.run.restoring {
         let end = wave_end(current_weight(&latest.run), latest.members.len(), latest.wave_end);
         latest.wave_end = end.min(previous_end).max(latest.wave_end);
     }
@@ -93,11 +93,18 @@ fn skip_members_without_workload(draft: &mut Draft<'_>, run: &Run) -> Vec<Member
     }
     let is_observing = |name: &&String| draft.state.stage_of(name) == MemberStage::Observing;
     for name in draft.state.started_members().iter().filter(is_observing).cloned().collect::<Vec<_>>() {
-        let is_unchanged = draft.state.members.get(&name).is_some_and(|record| record.updated == UpdateStatus::No);
+        let is_unchanged = draft
+            .state
+            .members
+            .get(&name)
+            .is_some_and(|record| record.updated == UpdateStatus::No || record.inherited.is_some());
         let reported = current_report(run, &name, MemberStage::Observing, draft.inputs).map(|(_, report)| report);
         let lacks_workload = reported.is_some_and(|report| report.outcome == ReportOutcome::WorkloadMissing);
         if lacks_workload && is_unchanged && draft.reserve_member(&name) {
-            draft.update_record(CampaignKind::Latest, &name, |record| record.stage = MemberStage::Skipped);
+            draft.update_record(CampaignKind::Latest, &name, |record| {
+                record.stage = MemberStage::Skipped;
+                record.forget_previous();
+            });
             skipped.push(member_problem(&name, reported));
         }
     }

@@ -14,12 +14,11 @@ use crds::{OnDrift, PreviousState, ReportOutcome};
 use super::advance::{start_step, start_step_with_min_members};
 use super::claims::ClaimedMembers;
 use super::draft::Draft;
-use super::{claims, gate, skip, timer};
+use super::{claims, gate, revert, skip, timer};
 use crate::analysis::missing_source;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::model::run::Preflight;
 use crate::planning::approvals::{Position, has_irreplaceable_member, order_canaries_first};
 use crate::planning::catch_up::catch_up_after_failure;
 use crate::planning::selection::JoinPolicy;
@@ -34,18 +33,20 @@ use crate::{
 ///
 /// A rollback in progress finishes first, and a quarantined payload never starts a run.
 pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) -> ClaimedMembers {
+    revert::roll_back_if_reverted(draft, rollout);
     let new_payload = rollout.payload.as_ref().filter(|payload| needs_new_run(draft, payload));
     let claimed_members = claims::acquire_claims(draft, rollout, selection, new_payload.is_some());
     if let Some(payload) = new_payload {
         // Starting while claims are still to be taken would exclude those members.
         let has_all_claims = !claimed_members.members.is_empty() && !draft.has_more;
-        let has_metric_source = missing_source(rollout, &draft.inputs.gates).is_none();
+        let restoring = revert::restoring_campaign(draft, rollout, payload, &claimed_members.members);
+        let has_metric_source = restoring.is_some() || missing_source(rollout, &draft.inputs.gates).is_none();
         let claimed: BTreeSet<&String> = claimed_members.members.iter().collect();
         let has_all_members = selection.missing.is_empty()
             && !has_irreplaceable_member(&draft.state, rollout, &selection.members, |name| !claimed.contains(name));
         if has_all_members && has_all_claims && has_metric_source && draft.inputs.hub_fresh {
-            let members = order_canaries_first(&draft.state, rollout, claimed_members.members.clone());
-            start_run(draft, rollout, payload, members);
+            let campaign = restoring.unwrap_or_else(|| new_campaign(draft, rollout, payload, &claimed_members.members));
+            start_run(draft, rollout, campaign);
             return claimed_members;
         }
     }
@@ -59,7 +60,9 @@ pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selectio
 /// Syncs the latest run with the spec, assuming that its membership is unchanged.
 pub(super) fn sync_spec(draft: &mut Draft<'_>, rollout: &Rollout) {
     sync_limits(draft, CampaignKind::Latest, rollout);
-    gate::sync_gate(draft, rollout);
+    if !draft.state.run().is_some_and(Run::is_restoring) {
+        gate::sync_gate(draft, rollout);
+    }
     sync_paused(draft, rollout.paused);
     timer::set_timer_stopped(draft, rollout.paused);
     sync_steps(draft, rollout);
@@ -94,26 +97,35 @@ fn needs_new_run(draft: &Draft<'_>, payload: &Payload) -> bool {
     draft.state.run().is_none_or(must_be_replaced) && !draft.state.header.quarantine.contains(&payload.revision)
 }
 
-fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, payload: &Payload, members: Vec<String>) {
-    let number = draft.state.header.runs_started + 1;
+fn new_campaign(draft: &Draft<'_>, rollout: &Rollout, payload: &Payload, members: &[String]) -> Campaign {
+    let mut run = new_run(draft.state.header.runs_started + 1, rollout, payload, &draft.inputs.gates, draft.inputs.now);
+    run.start_background(draft.inputs.now);
+    run.gating.skips_preflight = draft.state.header.accepted_revision.as_ref() == Some(&run.revision);
+    Campaign::new(run, order_canaries_first(&draft.state, rollout, members.to_vec()))
+}
+
+fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, campaign: Campaign) {
+    let (number, revision, is_restoring) = (campaign.run.number, campaign.run.revision.clone(), campaign.run.restoring);
     if let Some(superseded_run) = draft.active_run() {
         let message = format!(
             "Run {} (revision {}) superseded by run {number} (revision {})",
             superseded_run.number,
             superseded_run.revision.short(),
-            payload.revision.short()
+            revision.short()
         );
         draft.emit_event(EventKind::Normal, "Superseded", &message);
     }
-    let total = format::clusters(members.len());
+    let total = format::clusters(campaign.members.len());
     draft.state.header.runs_started = number;
     draft.state.header.epoch = draft.inputs.recovery.as_ref().map_or(0, |recovery| recovery.epoch);
-    let mut run = new_run(number, rollout, payload, &draft.inputs.gates, draft.inputs.now);
-    run.start_background(draft.inputs.now);
-    draft.state.history.record_start(&run, rollout.generation);
-    draft.state.latest = Some(Campaign::new(run, members));
+    draft.state.history.record_start(&campaign.run, rollout.generation);
+    draft.state.latest = Some(campaign);
     draft.state.catch_up = None;
-    let message = format!("Run {number} started: updating {total} to revision {}", payload.revision.short());
+    if is_restoring {
+        let message = format!("Run {number} started: confirming accepted revision {} on {total}", revision.short());
+        return draft.emit_event(EventKind::Normal, "RunStarted", &message);
+    }
+    let message = format!("Run {number} started: updating {total} to revision {}", revision.short());
     draft.emit_event(EventKind::Normal, "RunStarted", &message);
     start_step(draft);
 }
@@ -124,7 +136,7 @@ pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: 
     let gate = Gate::of(rollout.analysis.as_ref(), &payload.content, gate_defaults.as_ref());
     Run {
         strategy: Strategy::of(rollout),
-        gating: GateProgress { defaults: gate_defaults, gate, preflight: Preflight::Due, ..GateProgress::default() },
+        gating: GateProgress { defaults: gate_defaults, gate, ..GateProgress::default() },
         ..Run::new(number, payload.clone(), now)
     }
 }
@@ -156,6 +168,12 @@ fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired: &[String])
     latest.set_plan(plan);
     latest.run.stage = Stage::Updating;
     latest.run.step = if latest.run.is_past_steps() { 0 } else { latest.run.step };
+    // No member that ran the revision before is left, so the others need the steps.
+    if latest.run.restoring {
+        let payload = Payload { revision: latest.run.revision.clone(), content: latest.run.payload.clone() };
+        latest.run = new_run(latest.run.number, rollout, &payload, &draft.inputs.gates, latest.run.started_at);
+        latest.run.start_background(draft.inputs.now);
+    }
     let is_empty = latest.members.is_empty();
     skip::refill_wave(draft, 0, &skipped);
     if !is_empty {
@@ -205,11 +223,12 @@ fn sync_limits(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
         run.limits.unreachable = resolve_budget(rollout.failures.max_unreachable, *wave_end);
         run.limits.unreachable_peak = run.limits.unreachable_peak.max(run.limits.unreachable);
     }
-    if run.strategy.max_concurrency != rollout.max_concurrency {
-        run.strategy.max_concurrency = rollout.max_concurrency;
-        run.limits.concurrency = concurrency_limit(rollout.max_concurrency, *wave_end);
+    let (failure_rules, max_concurrency) = revert::limits_for(run, rollout);
+    if run.strategy.max_concurrency != max_concurrency {
+        run.strategy.max_concurrency = max_concurrency;
+        run.limits.concurrency = concurrency_limit(max_concurrency, *wave_end);
     }
-    run.strategy.failure_rules = rollout.failures;
+    run.strategy.failure_rules = failure_rules;
     run.strategy.on_drift = rollout.on_drift;
     run.strategy.on_conflict = rollout.on_conflict;
 }

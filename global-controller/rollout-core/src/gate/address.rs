@@ -27,7 +27,7 @@ pub struct Origin {
 /// The error returned when a string is not a valid [`Address`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "must be a lowercase http:// or https:// URL of at most 512 bytes, with a host name or IPv4 address, an optional port, and an optional path of letters, digits and . _ ~ - /"
+    "must be a lowercase http:// or https:// URL of at most 512 bytes, with a host name or IPv4 address, an optional port, an optional path of letters, digits and . _ ~ - : /, and optional parameters"
 )]
 pub struct AddressError;
 
@@ -47,7 +47,11 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let (scheme, rest) = text.split_once("://").ok_or(AddressError)?;
+        let (base, parameters) = text.split_once('?').unwrap_or((text, ""));
+        let Some((scheme, rest)) = base.split_once("://") else {
+            let is_https = base.split('/').next().is_some_and(|authority| authority.ends_with(":443"));
+            return format!("{}://{text}", if is_https { "https" } else { "http" }).parse();
+        };
         let default_port = match scheme {
             "http" => 80,
             "https" => 443,
@@ -61,7 +65,8 @@ impl FromStr for Address {
         let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
         let is_host = host.bytes().all(|byte| is_alphanumeric(byte) || matches!(byte, b'.' | b'-'))
             && [host.bytes().next(), host.bytes().next_back()].iter().all(|end| end.is_some_and(is_alphanumeric));
-        let is_path = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._~-/".contains(&byte));
+        let is_path = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._~-:/".contains(&byte))
+            && parameters.bytes().all(|byte| byte.is_ascii_graphic() && !b"#@".contains(&byte));
         let port = match port {
             None => default_port,
             Some(port) if port.bytes().all(|byte| byte.is_ascii_digit()) => port.parse().map_err(|_| AddressError)?,
@@ -78,10 +83,10 @@ impl FromStr for Address {
 impl FromStr for Origin {
     type Err = AddressError;
 
-    /// Parses an address that has no path.
+    /// Parses an address that has no path or parameters, which would suggest a restriction that is not enforced.
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let Address { text, origin } = text.parse()?;
-        let has_no_path = text.matches('/').count() == 2;
+        let has_no_path = text.trim_end_matches('/').matches('/').count() == 2 && !text.contains('?');
         if has_no_path { Ok(origin) } else { Err(AddressError) }
     }
 }
@@ -122,6 +127,10 @@ mod tests {
             ("https://prometheus.example.com.evil.org", false),
             ("https://evil.org/prometheus.example.com", false),
             ("http://10.0.0.1", false),
+            ("10.0.0.1:9090/select/0:1/prometheus?extra_label=a=b", true),
+            ("prometheus.example.com:443", true),
+            ("prometheus.example.com", false),
+            ("evil.org?https://prometheus.example.com", false),
         ] {
             assert_eq!(address.parse::<Address>().unwrap().has_origin_in(&allowed), is_allowed, "{address}");
         }
@@ -131,12 +140,12 @@ mod tests {
     fn rule_46_ambiguous_addresses_are_rejected() {
         for text in [
             "",
-            "prometheus:9090",
+            "//prometheus",
             "ftp://prometheus",
             "https://",
             "https://me:secret@prometheus",
             "https://prometheus\\@evil.org",
-            "https://prometheus?x=1",
+            "https://prometheus?@evil.org",
             "https://prometheus/#f",
             "https://prometheus/%2e",
             "https://Prometheus",
@@ -152,14 +161,13 @@ mod tests {
             assert_eq!(text.parse::<Address>(), Err(AddressError), "{text}");
         }
         assert!(
-            "https://prometheus/base".parse::<Origin>().is_err() && "https://prometheus/".parse::<Origin>().is_err()
+            "https://prometheus/base".parse::<Origin>().is_err() && "https://prometheus?a=b".parse::<Origin>().is_err()
         );
     }
 
     #[test]
     fn origin_omits_default_port() {
-        for (text, written) in
-            [("https://a:443", "https://a"), ("http://a:443", "http://a:443"), ("http://a", "http://a")]
+        for (text, written) in [("https://a:443", "https://a"), ("http://a:443", "http://a:443"), ("a:80/", "http://a")]
         {
             assert_eq!(text.parse::<Origin>().unwrap().to_string(), written);
         }

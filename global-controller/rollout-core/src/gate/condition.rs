@@ -127,17 +127,17 @@ impl Comparison {
 }
 
 impl Subject {
-    /// Computes this aggregate over a non-empty list of finite values.
+    /// Computes this aggregate over a list with at least one number. NaN is left out of all but `count`.
+    #[allow(clippy::cast_precision_loss)] // A result has far fewer than 2^52 series.
     fn aggregate(self, values: &[f64]) -> f64 {
-        #[allow(clippy::cast_precision_loss)] // A result has far fewer than 2^52 series.
-        let count = values.len() as f64;
+        let numbers = || values.iter().copied().filter(|value| !value.is_nan());
         match self {
-            Self::Value => values.first().copied().unwrap_or(f64::NAN),
-            Self::Min => values.iter().copied().fold(f64::INFINITY, f64::min),
-            Self::Max => values.iter().copied().fold(f64::NEG_INFINITY, f64::max),
-            Self::Sum => values.iter().sum(),
-            Self::Avg => values.iter().sum::<f64>() / count,
-            Self::Count => count,
+            Self::Value => numbers().next().unwrap_or(f64::NAN),
+            Self::Min => numbers().fold(f64::INFINITY, f64::min),
+            Self::Max => numbers().fold(f64::NEG_INFINITY, f64::max),
+            Self::Sum => numbers().sum(),
+            Self::Avg => numbers().sum::<f64>() / numbers().count() as f64,
+            Self::Count => values.len() as f64,
         }
     }
 }
@@ -150,7 +150,9 @@ impl Condition {
 
     /// Returns the left-hand side of the first comparison, computed over `values`.
     pub(crate) fn value(&self, values: &[f64]) -> f64 {
-        self.comparisons.first().map_or(f64::NAN, |comparison| comparison.subject.aggregate(values))
+        let has_number = values.iter().any(|value| !value.is_nan());
+        let first = self.comparisons.first().filter(|_| has_number);
+        first.map_or(f64::NAN, |comparison| comparison.subject.aggregate(values))
     }
 
     /// Returns the lower and upper bounds that the condition sets on the left-hand side of its first comparison.
@@ -174,7 +176,18 @@ impl Condition {
         self.comparisons.iter().any(|comparison| comparison.subject == Subject::Value)
     }
 
-    /// Returns whether a non-empty list of finite values meets the condition.
+    /// Returns whether this value, taken alone, fails a comparison of `min`, `max` or `avg`.
+    pub(crate) fn is_exceeded_by(&self, value: f64) -> bool {
+        let is_per_series = |subject| matches!(subject, Subject::Min | Subject::Max | Subject::Avg);
+        self.comparisons.iter().any(|comparison| is_per_series(comparison.subject) && !comparison.is_met(&[value]))
+    }
+
+    /// Returns whether one comparison fails both for all `values` and for the `finite` ones among them.
+    pub(crate) fn is_violated(&self, values: &[f64], finite: &[f64]) -> bool {
+        self.comparisons.iter().any(|comparison| !comparison.is_met(values) && !comparison.is_met(finite))
+    }
+
+    /// Returns whether a list with at least one number meets the condition.
     pub(crate) fn is_met(&self, values: &[f64]) -> bool {
         self.comparisons.iter().all(|comparison| comparison.is_met(values))
     }

@@ -18,6 +18,8 @@ pub enum PrometheusResult {
     Values(Vec<f64>),
     /// The query produced no usable result, for this human-readable reason.
     Failed(String),
+    /// Like `Failed`, but the cause is an outage of the source, not the query or the configuration.
+    Unavailable(String),
 }
 
 /// The result of one measurement.
@@ -105,17 +107,31 @@ pub(crate) fn clamp_good(good: f64, total: f64) -> Result<f64, Measurement> {
 
 fn measure_values(result: &PrometheusResult, condition: &Condition) -> Measurement {
     let values = match result {
-        PrometheusResult::Failed(reason) => return Measurement::inconclusive(reason),
+        PrometheusResult::Failed(reason) | PrometheusResult::Unavailable(reason) => {
+            return Measurement::inconclusive(reason);
+        }
         PrometheusResult::Values(values) => values,
     };
-    if let Err(measured) = check_values(values, condition.requires_one_series()) {
-        return measured;
+    // NaN is an idle series, which is evidence neither for nor against the revision.
+    let (idle, numbers): (Vec<f64>, Vec<f64>) = values.iter().partition(|value| value.is_nan());
+    let mut finite: Vec<f64> = numbers.iter().copied().filter(|value| value.is_finite()).collect();
+    let is_ambiguous = condition.requires_one_series() && numbers.len() > 1;
+    let has_failed = !finite.is_empty() && !is_ambiguous && condition.is_violated(values, &finite);
+    let checked = check_values(if numbers.is_empty() { values } else { &numbers }, is_ambiguous);
+    let verdict = match checked {
+        _ if has_failed => Verdict::Fail,
+        Err(measured) => return measured,
+        Ok(()) if condition.is_met(values) && condition.is_met(&finite) => Verdict::Pass,
+        // The outcome depends on whether `count` includes the idle series.
+        Ok(()) => Verdict::NoData,
+    };
+    if has_failed {
+        finite.sort_by_cached_key(|value| !condition.is_exceeded_by(*value));
     }
-    let verdict = if condition.is_met(values) { Verdict::Pass } else { Verdict::Fail };
-    let shown: Vec<String> = values.iter().take(3).map(|value| format_number(*value)).collect();
-    let more =
-        if values.len() > shown.len() { format!(" and {} more", values.len() - shown.len()) } else { String::new() };
-    let detail = format!("{}{more}, expected {}", shown.join(", "), condition.as_str());
+    let shown: Vec<String> = finite.iter().take(3).map(|value| format_number(*value)).collect();
+    let suffix = |count: usize, what: &str| if count > 0 { format!(" and {count} {what}") } else { String::new() };
+    let (more, idle) = (suffix(numbers.len() - shown.len(), "more"), suffix(idle.len(), "idle (NaN)"));
+    let detail = format!("{}{more}{idle}, expected {}", shown.join(", "), condition.as_str());
     Measurement::new(verdict, &detail)
 }
 
@@ -128,7 +144,9 @@ pub(super) fn total_value(result: &PrometheusResult) -> Result<f64, Measurement>
 /// Returns the single value of a result.
 pub(crate) fn single_value(result: &PrometheusResult, query_name: &str) -> Result<f64, Measurement> {
     match result {
-        PrometheusResult::Failed(reason) => Err(Measurement::inconclusive(&format!("{query_name}: {reason}"))),
+        PrometheusResult::Failed(reason) | PrometheusResult::Unavailable(reason) => {
+            Err(Measurement::inconclusive(&format!("{query_name}: {reason}")))
+        }
         PrometheusResult::Values(values) => {
             check_values(values, true)
                 .map_err(|measured| Measurement { detail: format!("{query_name}: {}", measured.detail), ..measured })?;

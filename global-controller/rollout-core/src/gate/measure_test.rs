@@ -116,9 +116,41 @@ fn aggregate_conditions_use_all_series() {
     );
     assert_eq!(
         describe(&metric, &[PrometheusResult::Values(vec![1.0, 2.0, 2.5, 3.0])]),
-        "Fail: 1, 2, 2.5 and 1 more, expected max < 3 && count >= 2"
+        "Fail: 3, 1, 2 and 1 more, expected max < 3 && count >= 2"
     );
-    assert_eq!(describe(&metric, &[PrometheusResult::Values(vec![1.0, f64::NAN])]), "NoData: not a number (NaN)");
+    assert_eq!(
+        describe(&metric, &[PrometheusResult::Values(vec![f64::NAN, 4.0])]),
+        "Fail: 4 and 1 idle (NaN), expected max < 3 && count >= 2"
+    );
+}
+
+#[test]
+fn rule_27_failing_series_outweighs_nan_and_infinity() {
+    use Verdict::{Fail, Inconclusive, NoData, Pass};
+    const NAN: f64 = f64::NAN;
+    const INF: f64 = f64::INFINITY;
+    let verdict = |condition: &str, values: &[f64]| {
+        metric(condition).measure(&[PrometheusResult::Values(values.to_vec())]).verdict
+    };
+    for subject in ["value", "min", "max", "sum", "avg"] {
+        for condition in ["< 1", "<= 0.5", "== 0.5", "!= 5"].map(|comparison| format!("{subject} {comparison}")) {
+            let verdicts = [[NAN, 5.0], [0.5, NAN], [NAN, NAN], [NAN, INF]].map(|values| verdict(&condition, &values));
+            assert_eq!(verdicts, [Fail, Pass, NoData, Inconclusive], "{condition}");
+        }
+    }
+    for (condition, values, expected) in [
+        ("max < 1", [INF, 5.0, NAN], Fail),
+        ("min > 1", [-INF, 0.0, 2.0], Fail),
+        ("max < 1", [INF, 0.5, NAN], Inconclusive),
+        ("max > 9", [INF, 0.5, NAN], Inconclusive),
+        ("value < 1", [0.5, 0.5, NAN], Inconclusive),
+        ("count >= 2", [1.0, 1.0, NAN], Pass),
+        ("count >= 3", [1.0, 1.0, NAN], NoData),
+        ("count >= 4", [1.0, 1.0, NAN], Fail),
+        ("count >= 1", [NAN, NAN, NAN], NoData),
+    ] {
+        assert_eq!(verdict(condition, &values), expected, "{condition} of {values:?}");
+    }
 }
 
 #[test]

@@ -117,6 +117,9 @@ pub struct Sample {
     /// The queries of the latest measurement, if it did not pass.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queries: Vec<String>,
+    /// The hash of the source and the queries that a preflight checked. Empty for other samples.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub preflight_hash: String,
 }
 
 /// The queries behind a gate's verdict, and their evaluation time.
@@ -154,6 +157,7 @@ impl Sample {
             unknown: counted(|before| before.unknown, matches!(verdict, Verdict::Inconclusive | Verdict::NoData)),
             comparison: before.and_then(|before| before.comparison.clone()),
             queries: if verdict == Verdict::Pass { Vec::new() } else { stored.collect() },
+            preflight_hash: String::new(),
         }
     }
 

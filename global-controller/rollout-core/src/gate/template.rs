@@ -59,9 +59,25 @@ pub enum TemplateError {
     /// `{{` without `}}`.
     #[error("{{{{ must be followed by }}}}")]
     Unclosed,
+    /// A variable of another tool, such as Grafana's `$cluster`. In a matcher, it would select nothing.
+    #[error(
+        "variable {0} is not substituted: use a placeholder such as {{{{cluster}}}} or {{{{labels.KEY}}}}, or write a literal $ as \\x24"
+    )]
+    Variable(String),
 }
 
-/// The values to substitute for placeholders.
+/// A placeholder that has no value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Unresolved {
+    /// The member lacks the label with this key, or its value is empty.
+    Label(String),
+    /// The payload has no single namespace.
+    Namespace,
+    /// The payload has no single workload.
+    Workload,
+}
+
+/// The values to substitute for placeholders. An empty value is a missing one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlaceholderValues<'a> {
     pub cluster: &'a str,
@@ -76,6 +92,9 @@ impl std::str::FromStr for Template {
     type Err = TemplateError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Some(variable) = find_variable(text) {
+            return Err(TemplateError::Variable(variable));
+        }
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("{{") {
@@ -87,6 +106,43 @@ impl std::str::FromStr for Template {
         parts.push(Part::Text(rest.to_owned()));
         Ok(Self { text: text.to_owned(), parts })
     }
+}
+
+/// Returns the first variable in the syntax of Grafana, envsubst or Kustomize: `$name`, `${name}` or `$(name)`.
+///
+/// The capture groups of `label_replace` and names such as Java's `Outer$Inner` are not variables.
+pub(crate) fn find_variable(text: &str) -> Option<String> {
+    let is_word = |char: char| char.is_ascii_alphanumeric() || char == '_';
+    text.match_indices('$').find_map(|(at, _)| {
+        let (before, after) = (text.get(..at)?, text.get(at + 1..)?);
+        let bracketed = after.strip_prefix(['{', '(']);
+        let name = bracketed.unwrap_or(after).split(|char| !is_word(char)).next()?;
+        let is_name = name.starts_with(|char: char| !char.is_ascii_digit()) && !text.contains(&format!("<{name}>"));
+        let is_inside_word = bracketed.is_none() && before.ends_with(|char: char| char.is_ascii_alphanumeric());
+        (is_name && !is_inside_word).then(|| format!("${name}"))
+    })
+}
+
+/// Removes each `or vector(N)` and `or on() vector(N)`, which would hide that a selector matches nothing.
+fn remove_fallbacks(text: &str) -> String {
+    fn strip_word<'t>(text: &'t str, word: &str) -> Option<&'t str> {
+        let (start, end) = text.trim_end().split_at_checked(text.trim_end().len().checked_sub(word.len())?)?;
+        end.eq_ignore_ascii_case(word).then_some(start)
+    }
+    let (mut kept, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("vector") {
+        let operator = [")", "(", "on"].into_iter().try_fold(before, strip_word).unwrap_or(before);
+        let argument = after.trim_start().strip_prefix('(').and_then(|argument| argument.split_once(')'));
+        let constant = argument.filter(|(number, _)| number.trim().parse::<f64>().is_ok());
+        if let Some((operand, (_, after))) = strip_word(operator, "or").zip(constant) {
+            kept.push_str(operand);
+            rest = after;
+        } else {
+            kept.extend([before, "vector"]);
+            rest = after;
+        }
+    }
+    kept + rest
 }
 
 impl Part {
@@ -159,13 +215,33 @@ impl Template {
         )
     }
 
-    /// Renders the template. A label that the member does not have renders as an empty string.
-    pub(crate) fn render(&self, values: PlaceholderValues<'_>) -> Query {
+    /// Returns the template without `or vector(N)`, so that its result is empty if its selectors match nothing.
+    pub(crate) fn without_fallbacks(&self) -> Self {
+        let strip =
+            |part: &Part| if let Part::Text(text) = part { Part::Text(remove_fallbacks(text)) } else { part.clone() };
+        Self { text: remove_fallbacks(&self.text), parts: self.parts.iter().map(strip).collect() }
+    }
+
+    /// Returns the first placeholder that has no value.
+    fn find_unresolved(&self, values: PlaceholderValues<'_>) -> Option<Unresolved> {
+        self.parts.iter().filter(|part| part.value_in(values).is_none_or(str::is_empty)).find_map(|part| match part {
+            Part::Label(key) => Some(Unresolved::Label(key.clone())),
+            Part::Namespace => Some(Unresolved::Namespace),
+            Part::Workload => Some(Unresolved::Workload),
+            Part::Text(_) | Part::Cluster | Part::Revision | Part::Window => None,
+        })
+    }
+
+    /// Renders the template. Fails if a placeholder has no value, because an empty matcher would select other series.
+    pub(crate) fn render(&self, values: PlaceholderValues<'_>) -> Result<Query, Unresolved> {
+        if let Some(unresolved) = self.find_unresolved(values) {
+            return Err(unresolved);
+        }
         let member_pattern = self.member_placeholder().map(|placeholder| MemberPattern {
             marked: self.substitute(values, true),
             value: placeholder.value_in(values).map_or_else(String::new, str::to_owned),
         });
-        Query { text: self.substitute(values, false), member_pattern }
+        Ok(Query { text: self.substitute(values, false), member_pattern })
     }
 
     /// Returns the placeholder that identifies the member, if there is exactly one distinct such placeholder.
@@ -184,7 +260,8 @@ impl Template {
                     let _ = write!(query, "{}s", values.window_seconds.max(1));
                 }
                 part if marked && part.selects_member() => query.push_str(MEMBER_MARK),
-                part => push_escaped(&mut query, part.value_in(values).unwrap_or_default()),
+                // Only an example has no labels.
+                part => push_escaped(&mut query, part.value_in(values).unwrap_or("label")),
             }
         }
         query
@@ -226,7 +303,7 @@ mod tests {
             labels: &labels,
             window_seconds: 90,
         };
-        text.parse::<Template>().unwrap().render(values).text
+        text.parse::<Template>().unwrap().render(values).unwrap().text
     }
 
     #[test]
@@ -236,7 +313,7 @@ mod tests {
             let (namespace, workload, revision) = ("shop", "checkout", "1f2e");
             let values =
                 PlaceholderValues { cluster, namespace, workload, revision, labels: &labels, window_seconds: 9 };
-            text.parse::<Template>().unwrap().render(values).member_pattern
+            text.parse::<Template>().unwrap().render(values).unwrap().member_pattern
         };
         let member_pattern =
             |marked: &str, value: &str| Some(MemberPattern { marked: marked.to_owned(), value: value.to_owned() });
@@ -259,7 +336,6 @@ mod tests {
             r#"sum(increase(n{c="{{cluster}}",ns="{{ namespace }}",w="{{workload}}",r="{{revision}}"}[{{window}}]))"#;
         assert_eq!(render_with_test_values(text), r#"sum(increase(n{c="m1",ns="shop",w="checkout",r="1f2e"}[90s]))"#);
         assert_eq!(render_with_test_values(r#"n{z="{{labels.zone}}"}"#), r#"n{z="a\"b\\c\x60"}"#);
-        assert_eq!(render_with_test_values(r#"n{z="{{labels.none}}"}"#), r#"n{z=""}"#);
         assert_eq!(render_with_test_values("up"), "up");
     }
 
@@ -269,9 +345,36 @@ mod tests {
             ("{{cluter}}", "unknown placeholder {{cluter}}"),
             ("{{labels.}}", "unknown placeholder"),
             ("n{{cluster", "followed by }}"),
+            ("n{c='{{args.service-name}}'}", "unknown placeholder"),
+            ("n{c='{{ .Name }}'}", "unknown placeholder"),
+            ("n{c=~'{{ target }}'}", "unknown placeholder"),
+            ("n{c='$cluster'}", "variable $cluster is not substituted"),
+            ("n{c='prod_$region'}", "variable $region"),
+            ("n{c='prod${REGION:=eu}'}", "variable $REGION"),
+            ("n{c='$(CLUSTER)'}", "variable $CLUSTER"),
+            ("rate(n[$__rate_interval])", "variable $__rate_interval"),
         ] {
             let error = text.parse::<Template>().unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn rule_25_other_dollar_signs_are_not_variables() {
+        for text in ["n{p=~'a$|b$'}", "'$1' '${2}'", "'${zone}', 'z', '(?P<zone>.*)'", "n{class='Outer$Inner'}"] {
+            assert_eq!(find_variable(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn rule_26_constant_fallbacks_are_removed() {
+        for (text, expected) in [
+            ("sum(a) or vector(0)", "sum(a) "),
+            ("(a OR on () vector( 1.5 )) / (b or\nvector(1))", "(a ) / (b )"),
+            ("a or vector(time())", "a or vector(time())"),
+            ("vector(1) or vector_events", "vector(1) or vector_events"),
+        ] {
+            assert_eq!(remove_fallbacks(text), expected);
         }
     }
 

@@ -10,7 +10,7 @@ use std::fmt;
 use crds::{AssignedWorkload, CLUSTER_PLACEHOLDER, Content, ObjectRef, WorkloadPayload};
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Millis, Rollout};
+use crate::{Map, Millis, RetainedStates, Rollout};
 
 /// An object that a rollout changes in each of its members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,6 +55,9 @@ pub struct Claims {
     pub held: ClaimTable,
     /// The claims that older, unstarted rollouts are about to take. Set only for a rollout that has not started.
     pub reserved: ClaimTable,
+    /// The previous states that deleted rollouts left on the rollout's targets. They pass to the holder of the claim.
+    #[serde(default, skip_serializing_if = "RetainedStates::is_empty")]
+    pub retained: RetainedStates,
 }
 
 impl Target {

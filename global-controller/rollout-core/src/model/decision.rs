@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::RolloutAssignmentSpec;
 use serde::Serialize;
 
-use crate::{Claim, Millis, RolloutState, Target};
+use crate::{Claim, Millis, RetainedState, RolloutState, Target};
 
 /// The maximum number of members that change in one decision.
 ///
@@ -61,6 +61,15 @@ pub enum Command {
         member: String,
         /// The object.
         target: Target,
+    },
+    /// Writes or deletes the previous state that a deleted rollout left for a member.
+    SetRetained {
+        /// The UID of the deleted rollout.
+        uid: String,
+        /// The member.
+        member: String,
+        /// The state to write, or `None` to delete it.
+        state: Option<Box<RetainedState>>,
     },
     /// Deletes the assignment that a member uploaded for this rollout, because it has been adopted.
     DeleteUpload {

@@ -92,6 +92,16 @@ pub struct MemberInfo {
     /// The API level that the member's agent supports (see [`crds::AGENT_API_LEVEL`]). 1 if the agent has not reported
     /// one.
     pub api_level: i32,
+    /// The error that blocks the member's agent. It appears in messages and affects no decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// The cluster that the member is bound to.
+    #[serde(default, skip_serializing_if = "crds::Binding::is_unset")]
+    pub binding: crds::Binding,
+    /// The explanation and the next step, if the member's agent reaches another cluster or the cluster of another member
+    /// (rule 53). The member is then unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
 }
 
 /// The state of the connection to a member's agent.

@@ -151,6 +151,21 @@ impl Inputs {
         self.hub.member.as_ref().map(|hub| &hub.info).or_else(|| self.members.get(member))
     }
 
+    /// Returns the binding of the cluster to which the member's assignments are applied.
+    pub(crate) fn binding(&self, member: &str) -> Option<&crds::Binding> {
+        self.acting_member(member).map(|info| &info.binding)
+    }
+
+    /// Returns the explanation if the agent that acts for the member reaches the wrong cluster (rule 53).
+    pub(crate) fn mismatch(&self, member: &str) -> Option<&str> {
+        self.acting_member(member)?.mismatch.as_deref()
+    }
+
+    /// Returns the error that blocks the agent that acts for a member, if any.
+    pub(crate) fn problem(&self, member: &str) -> Option<&str> {
+        self.acting_member(member)?.problem.as_deref()
+    }
+
     /// Returns whether there is an agent that can receive the member's assignments.
     pub(crate) fn has_agent(&self, member: &str) -> bool {
         self.acting_member(member).is_some()

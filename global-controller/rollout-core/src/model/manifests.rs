@@ -27,16 +27,24 @@ pub enum Error {
         /// The object after the patch.
         after: String,
     },
+    /// The patch changes whether the object is an excluded hook. All members must receive the same set of objects.
+    #[error(
+        "patch changes the hook annotation of {object}: it must not add or remove a delete, rollback or test hook; set the annotation in spec.manifests"
+    )]
+    HookChanged {
+        /// The object, such as "Job shop/cleanup".
+        object: String,
+    },
 }
 
 /// Renders the manifests for a member. `for_member` lists the indexes of the overrides that select it. If several
-/// overrides patch the same object, the last one wins.
+/// overrides patch the same object, the last one wins. Excluded hooks are omitted.
 pub fn render(manifests: &[Manifest], overrides: &[Override], for_member: &[i32]) -> Result<Vec<Manifest>, Error> {
     let rendered = |manifest: &Manifest| match patch_for(overrides, for_member, &manifest.object()) {
         Some(patch) => apply_patch(manifest, patch),
         None => Ok(manifest.clone()),
     };
-    manifests.iter().map(rendered).collect()
+    manifests.iter().filter(|manifest| !manifest.is_excluded_hook()).map(rendered).collect()
 }
 
 /// Returns the patch for an object on a member. `for_member` lists the indexes of the overrides that select the member.
@@ -74,12 +82,15 @@ pub(crate) fn apply_patch(manifest: &Manifest, operations: &[PatchOperation]) ->
             return Err(patch_error("the result takes more than 8192 KiB of memory when parsed".to_owned()));
         }
     }
-    let manifest = Manifest(value);
-    let after = manifest.object();
+    let patched = Manifest(value);
+    if patched.is_excluded_hook() != manifest.is_excluded_hook() {
+        return Err(Error::HookChanged { object: before.to_string() });
+    }
+    let after = patched.object();
     if after != before {
         return Err(Error::IdentityChanged { before: before.to_string(), after: after.to_string() });
     }
-    Ok(manifest)
+    Ok(patched)
 }
 
 /// Returns the nesting depth of a value.

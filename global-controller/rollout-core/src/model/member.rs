@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use crds::{OnDeadline, OnDrift, PreviousState, Revision, RolloutAssignmentSpec};
+use crds::{Inherited, OnDeadline, OnDrift, PreviousState, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, OnConflict};
+use crate::{Millis, OnConflict, Stability};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -24,6 +24,10 @@ pub struct MemberRecord {
     /// run never overwrites it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<PreviousState>,
+    /// Set if `previous` is inherited from a deleted rollout, until the agent has applied this rollout's revision. Until
+    /// then, `previous` is valid only while the member still runs what the deleted rollout applied (rule 51).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<Inherited>,
     /// Whether anything was applied since `previous` was observed.
     pub updated: UpdateStatus,
     /// The containers whose images were assigned since `previous` was observed. A rollback restores these.
@@ -35,6 +39,9 @@ pub struct MemberRecord {
     /// The time at which the member became healthy, while `minReadySeconds` has not elapsed yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready_since: Option<Millis>,
+    /// The member's disruptions and pod failures since it first became healthy in the run.
+    #[serde(default, skip_serializing_if = "Stability::is_empty")]
+    pub stability: Stability,
     /// The number of the run in which the member last failed, or 0. The member does not receive that run's revision
     /// again, even if it leaves and rejoins.
     #[serde(default)]
@@ -60,6 +67,9 @@ pub struct MemberRecord {
     /// The revision at which the member was healthy before `healthy_revision`. A rollback restores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_healthy_revision: Option<Revision>,
+    /// The content hash of the accepted revision at which the member was healthy before a later run observed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_hash: Option<String>,
     /// Whether the agent last reported an unrepaired change by another field manager.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drifted: bool,
@@ -173,6 +183,12 @@ impl MemberRecord {
         self.updated != UpdateStatus::No && matches!(self.stage, MemberStage::Applying { .. })
     }
 
+    /// Discards the previous state, so that the next observation becomes the rollback target.
+    pub(crate) fn forget_previous(&mut self) {
+        (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
+        self.containers.clear();
+    }
+
     /// Makes the record refer to run `number`. `settled_run` is the last run that succeeded or was rolled back.
     ///
     /// If the record's run is not later than `settled_run`, its previous state is discarded, so that the member's
@@ -183,15 +199,14 @@ impl MemberRecord {
             return;
         }
         if self.run <= settled_run && !self.stage.has_pending_rollback() && !self.is_unproven() {
-            self.previous = None;
-            self.updated = UpdateStatus::No;
-            self.containers.clear();
+            self.forget_previous();
         } else if self.updated == UpdateStatus::Maybe {
             self.updated = UpdateStatus::Yes;
         }
         self.run = number;
         self.stage = MemberStage::Planned;
         self.ready_since = None;
+        self.stability = Stability::default();
         self.idle = false;
         self.partial = false;
         self.awaits_pod_deletion = false;

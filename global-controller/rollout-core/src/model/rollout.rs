@@ -6,6 +6,7 @@ use crds::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::common::format;
 use crate::{Analysis, Millis};
 
 /// A validated rollout spec. Created only by [`crate::validate`], or deserialized from a record of one.
@@ -22,6 +23,9 @@ pub struct Rollout {
     pub created_at: Millis,
     /// The payload to deliver. Without one, the rollout waits with reason `NoPayload`.
     pub payload: Option<Payload>,
+    /// The hooks in `spec.manifests` that members never receive, such as "Job shop/cleanup". At most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded_hooks: Vec<String>,
     /// The members selected by name, in canary order and without duplicates.
     pub targets: Vec<String>,
     /// Selects additional members by label.
@@ -82,6 +86,9 @@ impl OnConflict {
 pub struct FailureRules {
     /// The seconds that a member has to become healthy after an assignment, or to finish a rollback. From 1 to 86400.
     pub progress_deadline_seconds: i64,
+    /// The seconds after which a member that was healthy fails, unless it is only disrupted. From 1 to 86400.
+    #[serde(default = "default_grace_period")]
+    pub unhealthy_grace_period_seconds: i64,
     /// The seconds for which a member must be continuously healthy to count as healthy. Less than the deadline.
     #[serde(default)]
     pub min_ready_seconds: i64,
@@ -107,6 +114,7 @@ impl Default for FailureRules {
     fn default() -> Self {
         Self {
             progress_deadline_seconds: 600,
+            unhealthy_grace_period_seconds: default_grace_period(),
             min_ready_seconds: 0,
             max_failures: zero_members(),
             tolerance: FailureTolerance::Soft,
@@ -116,6 +124,10 @@ impl Default for FailureRules {
             rollback_concurrency: IntOrPercent::Percent(100),
         }
     }
+}
+
+fn default_grace_period() -> i64 {
+    60
 }
 
 /// Returns a limit of zero members.
@@ -142,6 +154,12 @@ impl FailureRules {
 }
 
 impl Rollout {
+    /// Returns a lowercase sentence that lists up to `max_names` excluded hooks, or `None` if there are none.
+    pub(crate) fn describe_excluded_hooks(&self, max_names: usize) -> Option<String> {
+        let names = format::list_bounded(&self.excluded_hooks, max_names);
+        (!names.is_empty()).then(|| format!("hooks without an install or upgrade event are not applied: {names}"))
+    }
+
     /// Returns whether the rollout can have a gate: its payload serves requests, or it defines an analysis.
     pub(crate) fn can_be_measured(&self) -> bool {
         self.analysis.is_some() || self.payload.as_ref().is_none_or(|payload| payload.content.serves_requests())
@@ -179,6 +197,18 @@ pub struct Step {
     /// Whether the step exists only in a run, because an edit removed an approval that the run still needed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retained: bool,
+}
+
+impl Step {
+    /// Returns the shortest pause after new members are updated, and the sum of all pauses, in seconds. Returns `None`
+    /// if nothing pauses. The soak counts as the shortest pause only if no step pauses.
+    pub(crate) fn pause_bounds(steps: &[Self], soak_seconds: u32) -> Option<(u32, u32)> {
+        // A step that repeats a weight adds no members.
+        let waves = steps.chunk_by(|step, next| step.weight == next.weight);
+        let pauses = waves.filter_map(|steps| steps.iter().map(|step| step.pause_seconds).find(|seconds| *seconds > 0));
+        let shortest = pauses.min().or((soak_seconds > 0).then_some(soak_seconds))?;
+        Some((shortest, steps.iter().map(|step| step.pause_seconds).fold(soak_seconds, u32::saturating_add)))
+    }
 }
 
 /// A cumulative percentage of members, from 1 to 100.

@@ -60,6 +60,10 @@ pub struct Run {
     pub gating: GateProgress,
     /// The largest number of cordoned members that a step has skipped.
     pub cordoned_peak: usize,
+    /// Whether the run confirms the accepted revision after a revert, without steps, gates or rollbacks (rule 52). After
+    /// the run has succeeded, this stays set until the other members have caught up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restoring: bool,
 }
 
 /// The last seen copy of the spec fields that a run follows, used to detect changes.
@@ -154,9 +158,9 @@ pub struct GateProgress {
     /// The last seen gate for pauses and the soak. `None` while no metric source is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<Gate>,
-    /// The state of the gate preflight, which runs before the first member is updated.
-    #[serde(default, skip_serializing_if = "Preflight::is_done")]
-    pub preflight: Preflight,
+    /// Whether the run returns to the accepted revision, which no preflight delays.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_preflight: bool,
     /// The human-readable evidence on which the last pause or soak passed. Empty before the first.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub pass_evidence: String,
@@ -177,6 +181,9 @@ pub struct GateProgress {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RunFailure {
+    /// Whether the run rolls back only because the spec was reverted. Its revision is then not quarantined.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reverted: bool,
     /// The user who aborted the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aborted_by: Option<String>,
@@ -219,31 +226,6 @@ pub enum RollbackCheck {
 impl RollbackCheck {
     fn is_pending(&self) -> bool {
         *self == Self::Pending
-    }
-}
-
-/// The preflight check of the default gate: its query must find requests on a member whose workload is healthy.
-/// Otherwise no pause could ever pass, and that would only be discovered after members were updated.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", tag = "is")]
-pub enum Preflight {
-    /// No query has been sent yet.
-    Due,
-    /// The requests of one member are being queried.
-    InProgress {
-        /// The member.
-        member: String,
-        /// The time at which the preflight started.
-        since: Millis,
-    },
-    /// The query found requests, or no preflight was needed.
-    #[default]
-    Done,
-}
-
-impl Preflight {
-    fn is_done(&self) -> bool {
-        *self == Self::Done
     }
 }
 
@@ -341,6 +323,7 @@ impl Run {
             retry_since: 0,
             gating: GateProgress::default(),
             cordoned_peak: 0,
+            restoring: false,
             rollback_check: RollbackCheck::Pending,
         }
     }
@@ -364,7 +347,8 @@ impl Run {
 
     /// Returns the length of the current step's pause in seconds, or of the soak after the explicit steps.
     pub(crate) fn pause_seconds(&self) -> u32 {
-        self.strategy.steps.get(self.step).map_or(self.strategy.soak_seconds, |step| step.pause_seconds)
+        let soak_seconds = if self.restoring { 0 } else { self.strategy.soak_seconds };
+        self.strategy.steps.get(self.step).map_or(soak_seconds, |step| step.pause_seconds)
     }
 
     /// Returns whether the run has completed its explicit steps, so that it updates any remaining members and soaks.
@@ -401,12 +385,18 @@ impl Run {
         (self.step + 1).min(self.strategy.step_count())
     }
 
-    /// Returns whether the run failed and has ended, and a user requested a new run of the same revision.
-    pub(crate) fn awaits_rerun(&self) -> bool {
-        self.retry && self.is_finished() && self.is_failed_or_aborted()
+    /// Returns whether the run is [restoring](Self::restoring) and has not succeeded yet.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.restoring && self.is_progressing()
     }
 
-    /// Returns whether the run failed or was aborted, which quarantines its revision.
+    /// Returns whether the run ended without success, and its revision may start a new run because a user requested a
+    /// retry or the run was only reverted.
+    pub(crate) fn awaits_rerun(&self) -> bool {
+        (self.retry || self.failure.reverted) && self.is_finished() && self.is_failed_or_aborted()
+    }
+
+    /// Returns whether the run failed or was aborted, which quarantines its revision, or was reverted.
     pub fn is_failed_or_aborted(&self) -> bool {
         self.is_rolled_back() || matches!(self.stage, Stage::Finishing | Stage::Halted)
     }
@@ -424,6 +414,9 @@ impl Run {
 
     /// Returns the cause of the run's failure or abort as a lowercase fragment. Empty for other runs.
     pub(crate) fn describe_failure(&self) -> String {
+        if self.failure.reverted {
+            return "the spec was reverted to the accepted revision".to_owned();
+        }
         if let Some(user) = &self.failure.aborted_by {
             return format!("aborted by {user}{}", self.failure.abort_context);
         }
@@ -473,7 +466,7 @@ mod tests {
             "stage": {"name": "rollingBack"}, "steps": [], "soakSeconds": 3, "maxConcurrency": "25%", "concurrencyLimit": 4,
             "failureRules": FailureRules::default(), "failureLimit": 5, "failures": 6, "unreachableLimit": 7,
             "unreachablePeak": 8, "caughtUp": 0, "changedMembers": true, "paused": true, "onDrift": "Report",
-            "abortedBy": "ann", "retry": false, "retrySince": 0, "preflight": {"is": "due"}, "gateStartedAt": 9, "gateEndedAt": 10,
+            "abortedBy": "ann", "retry": false, "retrySince": 0, "skipsPreflight": true, "gateStartedAt": 9, "gateEndedAt": 10,
             "cordonedPeak": 0, "degradedUntil": 11, "backgroundSince": 12, "failureMessage": "errors", "failureCause": "Gate",
         });
         let run: Run = serde_json::from_str(&record.to_string()).unwrap();

@@ -169,6 +169,14 @@ impl RolloutState {
         record.updated != crate::UpdateStatus::No && unsettled
     }
 
+    /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).
+    pub(crate) fn is_revert(&self, revision: &Revision) -> bool {
+        let is_accepted = self.header.accepted_revision.as_ref() == Some(revision);
+        is_accepted
+            && !self.header.quarantine.contains(revision)
+            && self.run().is_some_and(|run| run.revision != *revision)
+    }
+
     /// Returns the latest run if it is rolling back.
     pub(crate) fn rolling_back_run(&self) -> Option<&Run> {
         self.run().filter(|run| run.stage == Stage::RollingBack)

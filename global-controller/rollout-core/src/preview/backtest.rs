@@ -60,11 +60,14 @@ impl GateBacktest {
         let control = members.iter().skip(end).take(MAX_CONTROL_MEMBERS);
         let members: Vec<String> = members.iter().take(wave_end).chain(control).cloned().collect();
         let as_reachable = |info: &MemberInfo| MemberInfo {
+            binding: crds::Binding::default(),
+            mismatch: None,
             labels: info.labels.clone(),
             reachable: Reachability::Reachable,
             cordoned: false,
             uploaded: true,
             api_level: info.api_level,
+            problem: None,
         };
         let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::{
-    AssignedManifests, PreviousState, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus,
+    AssignedFields, AssignedManifests, Content, PreviousState, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    RolloutAssignmentStatus, images_hash,
 };
 
 use super::reports::confirms_applied;
 use crate::common::member_groups::MemberGroups;
-use crate::{Inputs, MemberRecord, MemberStage, Millis, Reachability, RolloutState};
+use crate::{Inputs, MemberRecord, MemberStage, Millis, Reachability, RolloutState, Run};
 
 /// The rollback category of an updated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -161,7 +162,44 @@ pub(crate) fn proves_rollback(
     let as_healthy = match report.outcome {
         ReportOutcome::Healthy => true,
         ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion => !previous.healthy,
+        // The workload that a deleted rollout had updated no longer exists.
+        ReportOutcome::WorkloadMissing => return record.inherited.is_some() && report.workload.is_none(),
         _ => false,
     };
     as_healthy && confirms_applied(assignment, report)
+}
+
+/// Returns the members on which a rollback from the latest run cannot remove its revision, because their previous state
+/// is that revision (rule 30). For example, a user applied it by hand first.
+pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &Inputs) -> Vec<&'a String> {
+    // A revert rejects no revision, and the next run updates these members.
+    let Some(run) = state.run().filter(|run| !run.failure.reverted) else { return Vec::new() };
+    let keeps_revision = |(name, record): &(&String, &MemberRecord)| {
+        let is_revision = |previous: &PreviousState| {
+            previous.matched_revision.as_ref() == Some(&run.revision)
+                || inputs.runs_revision(run, name, &previous.images)
+        };
+        record.run == run.number
+            && record.stage.is_rollback_assigned()
+            && record.previous.as_ref().is_some_and(is_revision)
+            // With overrides, a new revision may leave a member at the content of the accepted one.
+            && record.accepted_hash != Some(content_hash(run, name, inputs))
+            && inputs.has_agent(name)
+    };
+    state.members.iter().filter(keeps_revision).map(|(name, _)| name).collect()
+}
+
+/// Returns the hash of the content that a member receives in a run.
+fn content_hash(run: &Run, member: &str, inputs: &Inputs) -> String {
+    let (payload, labels) = (&run.payload, inputs.labels_of(member));
+    match &payload.content {
+        Content::Images(_) => images_hash(&payload.images_for(member, labels)),
+        Content::Manifests(manifests) => {
+            AssignedManifests::of(manifests, &payload.overrides, payload.overrides_for(member, labels)).hash
+        }
+        Content::Fields(fields) => {
+            let set = payload.fields_for(member, labels);
+            AssignedManifests::from_fields(AssignedFields { object: fields.object.clone(), set }).hash
+        }
+    }
 }

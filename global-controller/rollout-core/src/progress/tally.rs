@@ -7,14 +7,13 @@
 use crds::{FailureTolerance, ReportOutcome};
 
 use super::reports::current_report;
+use crate::common::format;
 use crate::common::member_groups::MemberGroups;
+use crate::model::stability::{Instability, MAX_POD_FAILURES};
 use crate::{
     Campaign, FailureRules, Inputs, Map, MemberRecord, MemberStage, Millis, Outage, Reachability, RollbackCheck, Run,
     Stage,
 };
-
-/// How long a previously healthy member must be continuously unhealthy to count as failed.
-const UNHEALTHY_TIMEOUT_MILLIS: Millis = 60_000;
 
 /// How long a member's report may take to arrive after its first heartbeat. Equal to the unreachable timeout.
 const REPORT_GRACE_MILLIS: Millis = 15_000;
@@ -32,6 +31,8 @@ pub(crate) enum MemberCategory {
     Observing,
     /// The member lacks the workload or one of its containers.
     WorkloadMissing,
+    /// The member was not assigned the revision, and a placeholder in a query has no value for it.
+    PlaceholderUnresolved,
     /// The member's API server rejected the change.
     Rejected,
     /// Argo CD or Flux reverts the workload to the state in Git. No deadline applies.
@@ -190,6 +191,7 @@ impl Tally {
     /// Returns whether a member problem blocks all further updates.
     pub fn blocks_progress(&self, run: &Run) -> bool {
         let blocking = [
+            MemberCategory::PlaceholderUnresolved,
             MemberCategory::WorkloadMissing,
             MemberCategory::Rejected,
             MemberCategory::ManagedByGitOps,
@@ -317,6 +319,9 @@ fn categorize_member(
         }
         (MemberStage::Unhealthy { .. }, _) if record.ready_since.is_none() => MemberCategory::Unhealthy,
         (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, _) => MemberCategory::Applying,
+        (MemberStage::Observing, _) if run.find_unresolved(name, Some(record), inputs).is_some() => {
+            MemberCategory::PlaceholderUnresolved
+        }
         (MemberStage::Observing, Some(ReportOutcome::Observed)) => MemberCategory::Ready,
         (MemberStage::Observing, _) => MemberCategory::Observing,
         _ => MemberCategory::NotRequested,
@@ -385,13 +390,35 @@ fn fails_at(
             let started_at = if outcome.is_some() { since } else { since.max(leading_since) };
             started_at + run.strategy.failure_rules.deadline_millis()
         }
-        MemberStage::Unhealthy { since } => since + UNHEALTHY_TIMEOUT_MILLIS,
+        MemberStage::Unhealthy { since } => unhealthy_until(since, record, &run.strategy.failure_rules),
         _ => return None,
     };
     match record.outage {
         Outage::None => Some(at.max(leading_since + REPORT_GRACE_MILLIS)),
         Outage::Ongoing => None,
         Outage::Ended { at: reconnected_at } => Some(at.max(reconnected_at.max(leading_since) + REPORT_GRACE_MILLIS)),
+    }
+}
+
+/// Returns the time at which a member that has been unhealthy since `since` fails (rule 28).
+fn unhealthy_until(since: Millis, record: &MemberRecord, rules: &FailureRules) -> Millis {
+    let (deadline, grace_period) = (rules.deadline_millis(), rules.unhealthy_grace_period_seconds * 1000);
+    match record.stability.instability() {
+        Instability::Flapping => since,
+        Instability::Disrupted => since + deadline,
+        // Pods that alternate between failing and starting must not extend the wait without end.
+        Instability::Failing(failing_since) => {
+            (failing_since.unwrap_or(since).max(since) + grace_period).min(since + deadline.max(grace_period))
+        }
+    }
+}
+
+/// Describes why a member that was healthy has failed, as a phrase that follows "was": "unhealthy for 60s".
+pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureRules) -> String {
+    match record.map(|record| record.stability.instability()) {
+        Some(Instability::Flapping) => format!("unstable, with {MAX_POD_FAILURES} recent pod failures"),
+        Some(Instability::Disrupted) => format!("disrupted for {}", format::duration(rules.progress_deadline_seconds)),
+        _ => format!("unhealthy for {}", format::duration(rules.unhealthy_grace_period_seconds)),
     }
 }
 

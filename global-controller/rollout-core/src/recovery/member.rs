@@ -58,6 +58,7 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
     let spec = &assignment.spec;
     let mut record = MemberRecord::new(spec.rollout.run);
     record.previous.clone_from(&spec.previous);
+    record.inherited.clone_from(&spec.inherited);
     match spec.intent {
         Intent::Observe => record.updated = if spec.previous.is_some() { UpdateStatus::Yes } else { UpdateStatus::No },
         Intent::Apply => {
@@ -74,6 +75,7 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
         record.policy.on_drift = spec.on_drift;
         record.containers = spec.images().keys().cloned().collect();
     }
+    record.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));
     record.stage = recover_stage(assignment, now);
     if matches!(record.stage, MemberStage::Healthy { .. }) {
         record.healthy_revision = Some(spec.revision.clone());

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::MapDiff;
 use crate::{
-    Claim, Claims, Command, DesiredState, Inputs, Map, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts, RolloutState,
-    Sample, SampleKey, Samples, Target, select_members,
+    Claim, Claims, Command, DesiredState, Inputs, Map, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts,
+    RetainedState, RolloutState, Sample, SampleKey, Samples, Target, select_members,
 };
 
 /// The changes to the inputs since the previous decision, excluding those caused by its commit.
@@ -35,6 +35,9 @@ pub struct InputsDiff {
     /// The members whose reservations by older rollouts changed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
     pub reserved: MapDiff<BTreeMap<Target, Claim>>,
+    /// The deleted rollouts whose retained previous states changed.
+    #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
+    pub retained: MapDiff<Map<RetainedState>>,
     /// The series that were measured or removed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
     pub samples: MapDiff<Sample, SampleKey>,
@@ -99,6 +102,9 @@ impl Inputs {
                 Command::Release { member, target } => {
                     self.claims.release(member, target);
                 }
+                Command::SetRetained { uid, member, state } => {
+                    self.claims.retained.set(uid, member, state.as_deref().cloned());
+                }
                 Command::DeleteUpload { member } => {
                     if let Some(recovery) = &mut self.recovery {
                         Arc::make_mut(recovery).assignments.remove(member);
@@ -121,6 +127,7 @@ impl Inputs {
             reports: MapDiff::between(&self.reports, &next.reports),
             held: MapDiff::between(&self.claims.held, &next.claims.held),
             reserved: MapDiff::between(&self.claims.reserved, &next.claims.reserved),
+            retained: MapDiff::between(&self.claims.retained.0, &next.claims.retained.0),
             samples: MapDiff::between(&self.samples, &next.samples),
             alerts: MapDiff::between(&self.alerts, &next.alerts),
             others: (others != self.without_maps()).then(|| Box::new(others)),
@@ -129,12 +136,25 @@ impl Inputs {
 
     /// Applies a diff to these inputs.
     pub fn apply_diff(&mut self, diff: &InputsDiff) {
-        let InputsDiff { now, fence: _, members, assignments, reports, held, reserved, samples, alerts, others } = diff;
+        let InputsDiff {
+            now,
+            fence: _,
+            members,
+            assignments,
+            reports,
+            held,
+            reserved,
+            retained,
+            samples,
+            alerts,
+            others,
+        } = diff;
         members.apply(&mut self.members);
         assignments.apply(&mut self.assignments);
         reports.apply(&mut self.reports);
         held.apply(&mut self.claims.held);
         reserved.apply(&mut self.claims.reserved);
+        retained.apply(&mut self.claims.retained.0);
         samples.apply(&mut self.samples);
         alerts.apply(&mut self.alerts);
         if let Some(others) = others {

@@ -149,7 +149,10 @@ pub(crate) fn firing_alerts(
         firing.entry(key).or_insert(text);
     };
     if let Some(unreachable_members) = current_run.and_then(|run| unreachable_members(view, run, waiting)) {
-        add(AlertKey::of(AlertKind::MembersUnreachable, current_run), unreachable_members.message(name));
+        add(
+            AlertKey::of(AlertKind::MembersUnreachable, current_run),
+            unreachable_members.message_with_problem(name, inputs),
+        );
     }
     // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
     // fluctuate.
@@ -169,7 +172,7 @@ pub(crate) fn firing_alerts(
         WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => {
             add(AlertKey::of(AlertKind::GateFailed, current_run), text());
         }
-        WaitingOn::RollbackIncomplete { .. } => {
+        WaitingOn::RollbackIncomplete { .. } | WaitingOn::NoKnownGoodState { .. } => {
             firing.retain(|key, _| key.kind != AlertKind::RolledBack);
             firing.insert(AlertKey::of(AlertKind::RollbackIncomplete, current_run), text());
         }
@@ -190,7 +193,8 @@ pub(crate) fn firing_alerts(
 /// Returns the alerts that follow from the run alone, each with its text. They are valid even if the decision is
 /// incomplete.
 pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<AlertKey, String> {
-    let is_relevant = |run: &&Run| run.stage == Stage::RollingBack || is_desired(run, inputs);
+    let is_relevant =
+        |run: &&Run| !run.failure.reverted && (run.stage == Stage::RollingBack || is_desired(run, inputs));
     let Some(run) = state.run().filter(|run| run.is_failed_or_aborted()).filter(is_relevant) else {
         return BTreeMap::new();
     };

@@ -11,7 +11,7 @@ use super::StatusView;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::planning::claims::ClaimAvailability;
-use crate::progress::rollback::RollbackCategory;
+use crate::progress::rollback::{RollbackCategory, members_without_known_good};
 use crate::progress::tally::MemberCategory;
 use crate::status::waiting::NO_REPORT_YET;
 use crate::{MAX_CLUSTERS_IN_STATUS, MemberProblem, MemberSelection, Run, ShortList, Stage, select_members};
@@ -22,10 +22,18 @@ const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
 pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterStatus> {
     let (state, inputs) = (view.state(), view.inputs());
     let mut list = ClusterList::default();
+    for (name, text) in state.planned_members().iter().filter_map(|name| Some((name, inputs.mismatch(name)?))) {
+        list.add(name, "ClusterMismatch", text);
+    }
     for member in &view.drifted_members {
         list.add_problem(member.outcome.map_or("", ReportOutcome::as_str), member);
     }
     add_blocking_problems(view, &mut list);
+    list.add_all(
+        &members_without_known_good(state, inputs),
+        "Failed",
+        "Not rolled back: the cluster already ran this revision before the run",
+    );
     if let Some(rollout) = inputs.desired.rollout() {
         let MemberSelection { members, missing } = select_members(rollout, &inputs.members);
         list.add_all(&missing, "TargetMissing", "Listed in spec.targetClusters, but no MemberCluster has this name");
@@ -44,6 +52,11 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         &latest_names(view, MemberCategory::Cordoned),
         "Cordoned",
         "Cordoned; update deferred until the cluster is uncordoned",
+    );
+    list.add_all(
+        &names_in_both_campaigns(view, MemberCategory::PlaceholderUnresolved),
+        "PlaceholderUnresolved",
+        "Not updated: a placeholder in a query has no value for this cluster",
     );
     list.add_all(
         &names_in_both_campaigns(view, MemberCategory::AgentTooOld),
@@ -78,6 +91,12 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     add_unobserved_members(view, &mut list);
     for name in view.partial_members() {
         list.add(name, "Partial", &partial_message(view, name));
+    }
+    for cluster in &mut list.clusters {
+        if let Some(problem) = inputs.problem(&cluster.name) {
+            let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
+            cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);
+        }
     }
     list.clusters
 }

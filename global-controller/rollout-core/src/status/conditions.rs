@@ -8,6 +8,9 @@ use crate::model::campaign::CampaignKind;
 use crate::progress::tally::MemberCategory;
 use crate::{DesiredState, MemberProblem, Rollout, Run, Stage, WaitingOn};
 
+/// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
+const MAX_LISTED_HOOKS: usize = 12;
+
 pub(super) fn build_conditions(view: &StatusView<'_>) -> Vec<ConditionSummary> {
     vec![
         accepted_condition(view),
@@ -21,15 +24,26 @@ pub(super) fn build_conditions(view: &StatusView<'_>) -> Vec<ConditionSummary> {
 
 fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
     match (&view.inputs().desired, &view.waiting) {
-        (DesiredState::Invalid { .. }, Some(waiting)) => {
-            condition("Accepted", Some(false), waiting.reason(), &waiting.message(view.name()))
-        }
-        (DesiredState::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => {
-            condition("Accepted", Some(true), waiting.reason(), &waiting.message(view.name()))
-        }
+        (DesiredState::Invalid { .. }, Some(waiting)) => condition(
+            "Accepted",
+            Some(false),
+            waiting.reason(),
+            &waiting.message_with_problem(view.name(), view.inputs()),
+        ),
+        (DesiredState::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => condition(
+            "Accepted",
+            Some(true),
+            waiting.reason(),
+            &waiting.message_with_problem(view.name(), view.inputs()),
+        ),
         (DesiredState::Present { rollout }, _) => {
             let unmeasured = (!rollout.can_be_measured()).then(|| NO_REQUESTS_MESSAGE.to_owned());
-            let parts = ["Spec is valid".to_owned()].into_iter().chain(unmeasured).chain(mutable_tag_warning(rollout));
+            let hooks = rollout.describe_excluded_hooks(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
+            let parts = ["Spec is valid".to_owned()]
+                .into_iter()
+                .chain(hooks)
+                .chain(unmeasured)
+                .chain(mutable_tag_warning(rollout));
             condition("Accepted", Some(true), "Valid", &parts.collect::<Vec<_>>().join(". "))
         }
         _ => condition("Accepted", Some(true), "Valid", "Spec is valid"),
@@ -45,7 +59,12 @@ fn mutable_tag_warning(rollout: &Rollout) -> Option<String> {
 
 fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(waiting) = &view.waiting {
-        return condition("Ready", Some(false), waiting.reason(), &waiting.message(view.name()));
+        return condition(
+            "Ready",
+            Some(false),
+            waiting.reason(),
+            &waiting.message_with_problem(view.name(), view.inputs()),
+        );
     }
     if !view.is_done() {
         return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters");
@@ -80,7 +99,12 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     let awaiting = view.rollout_view.problems(CampaignKind::Latest, MemberCategory::AwaitingPodDeletion);
     if !awaiting.is_empty() {
         let waiting = WaitingOn::ManualPodDeletion { members: awaiting };
-        return condition("Ready", Some(false), waiting.reason(), &waiting.message(view.name()));
+        return condition(
+            "Ready",
+            Some(false),
+            waiting.reason(),
+            &waiting.message_with_problem(view.name(), view.inputs()),
+        );
     }
     let partial = format::partial_suffix(&view.partial_members());
     let text = format!(
@@ -107,7 +131,7 @@ fn reconciling_condition(view: &StatusView<'_>) -> ConditionSummary {
                 "Reconciling",
                 Some(!is_idle && !waiting.is_hold()),
                 waiting.reason(),
-                &waiting.message(view.name()),
+                &waiting.message_with_problem(view.name(), view.inputs()),
             )
         }
     }
@@ -115,7 +139,12 @@ fn reconciling_condition(view: &StatusView<'_>) -> ConditionSummary {
 
 fn stalled_condition(view: &StatusView<'_>) -> ConditionSummary {
     match view.waiting.as_ref().filter(|waiting| waiting.is_hold()) {
-        Some(waiting) => condition("Stalled", Some(true), waiting.reason(), &waiting.message(view.name())),
+        Some(waiting) => condition(
+            "Stalled",
+            Some(true),
+            waiting.reason(),
+            &waiting.message_with_problem(view.name(), view.inputs()),
+        ),
         None => condition("Stalled", Some(false), "NotStalled", "No intervention needed"),
     }
 }
@@ -141,6 +170,9 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     let (failed, drifted) = (view.failed_members(), &view.drifted_members);
     let (number, revision) = (run.number, run.revision.short());
     match run.stage {
+        Stage::RollingBack | Stage::RolledBack if run.failure.reverted => {
+            condition("Degraded", Some(false), "NotDegraded", &format!("Run {number} was reverted and has not failed"))
+        }
         Stage::RollingBack => {
             let text = format!("Run {number} (revision {revision}) is rolling back: {}", run.describe_failure());
             condition("Degraded", Some(true), "RollingBack", &text)
@@ -198,12 +230,16 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         );
     }
     if run.is_rolled_back() {
-        let reason = if run.stage == Stage::Failed { "RollbackIncomplete" } else { rolled_back_reason(run) };
+        let (reason, extent) = if run.stage == Stage::Failed {
+            ("RollbackIncomplete", "not fully ")
+        } else {
+            (rolled_back_reason(run), "")
+        };
         return condition(
             "Complete",
             Some(false),
             reason,
-            &format!("Run {} was rolled back{}", run.number, aborted_suffix(run)),
+            &format!("Run {} was {extent}rolled back{}", run.number, aborted_suffix(run)),
         );
     }
     let failed = view.failed_members();
@@ -224,6 +260,15 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         let tolerated = format::tolerated_suffix(&failed);
         let text = format!("Run {number} updated {total} to revision {revision}{partial}{tolerated}");
         return condition("Complete", Some(false), "MembersFailed", &text);
+    }
+    // The run is complete, but the current spec may not be, for example because it is invalid or selects more members.
+    if let Some(waiting) = &view.waiting {
+        return condition(
+            "Complete",
+            Some(false),
+            waiting.reason(),
+            &waiting.message_with_problem(view.name(), view.inputs()),
+        );
     }
     let skipped = format::skipped_suffix(&view.state().skipped_members());
     if run.changed_members {

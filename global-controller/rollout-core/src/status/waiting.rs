@@ -4,13 +4,14 @@
 //! the only place that formats it.
 
 mod messages;
+mod problems;
 pub(crate) mod select;
 
 use std::collections::BTreeMap;
 
 use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
 
-use crate::{MemberProblem, Millis, MissingSource, Problem, ProblemScope, Run, ShortList};
+use crate::{Finding, Inputs, MemberProblem, Millis, MissingSource, Problem, ProblemScope, Run, ShortList};
 
 pub(crate) use select::catch_up_hold;
 pub use select::waiting_on;
@@ -75,6 +76,15 @@ pub enum WaitingOn {
         members: ShortList<MemberProblem>,
         /// The payload that the members may still be running.
         payload: PayloadDescription,
+    },
+    /// The run was rolled back, but some members ran its revision before, so they have no better state to return to.
+    NoKnownGoodState {
+        /// The members.
+        members: ShortList<String>,
+        /// The payload that the members still run.
+        payload: PayloadDescription,
+        /// The cause of the rollback.
+        cause: String,
     },
     /// The run is rolling back.
     Rollback {
@@ -149,11 +159,24 @@ pub enum WaitingOn {
     MemberFailed {
         /// The members and their latest reports.
         members: ShortList<MemberProblem>,
+        /// The reason that the first member failed, such as "unhealthy for 60s".
+        reason: String,
     },
     /// Members that were healthy at the revision have become unhealthy.
     MemberUnhealthy {
         /// The members and their latest reports.
         members: ShortList<MemberProblem>,
+        /// `unhealthyGracePeriodSeconds`.
+        grace_period_seconds: i64,
+    },
+    /// Members that were healthy at the revision lack ready pods, but none of their pods is failing.
+    MemberDisrupted {
+        /// The members and their latest reports.
+        members: ShortList<MemberProblem>,
+        /// The earliest time at which one of the members fails.
+        until: Option<Millis>,
+        /// Whether a member that fails is rolled back.
+        auto_rollback: bool,
     },
     /// More members in the started waves are unreachable than allowed, or no reachable member is left to provide
     /// evidence.
@@ -217,6 +240,13 @@ pub enum WaitingOn {
     Cordoned {
         /// The names of the members.
         members: ShortList<String>,
+    },
+    /// The agents of some members reach another cluster, or the cluster of another member.
+    ClusterMismatch {
+        /// The names of the members.
+        members: ShortList<String>,
+        /// The explanation and the next step for the first member.
+        text: String,
     },
     /// Some agents are too old for the payload.
     AgentTooOld {
@@ -295,14 +325,11 @@ pub enum WaitingOn {
         /// Whether the run is on hold because the gate failed or has been undecided for too long.
         is_hold: bool,
     },
-    /// The preflight check of the default gate is running, before the first member is updated.
-    GatePreflight {
-        /// The member whose requests are queried.
-        member: String,
-    },
-    /// The default gate's query finds no requests to a healthy workload, so no member is updated yet.
-    MetricsMissing {
-        /// A description of the query and the workload.
+    /// The preflight is running or has failed, so the next members are not updated yet.
+    Preflight {
+        /// What the preflight found.
+        finding: Finding,
+        /// The members and the evidence.
         text: String,
     },
     /// The success rate is too low on both the updated members and the control group, so there is no evidence against
@@ -351,7 +378,7 @@ impl WaitingOn {
             Self::NoMembersSelected => "NoMembersSelected",
             Self::Conflicted { .. } => "Conflicted",
             Self::Quarantined { .. } => "Quarantined",
-            Self::RollbackIncomplete { .. } => "RollbackIncomplete",
+            Self::RollbackIncomplete { .. } | Self::NoKnownGoodState { .. } => "RollbackIncomplete",
             Self::Rollback { .. } => "Rollback",
             Self::RollbackBeforeUpdate { .. } => "RollbackBeforeUpdate",
             Self::MemberRollback { .. } => "MemberRollback",
@@ -364,6 +391,7 @@ impl WaitingOn {
             Self::ManagedByGitOps { .. } => "ManagedByGitOps",
             Self::RollbackBlocked { .. } => "RollbackBlocked",
             Self::MemberUnhealthy { .. } => "MemberUnhealthy",
+            Self::MemberDisrupted { .. } => "MemberDisrupted",
             Self::MemberUnreachable { .. } => "MemberUnreachable",
             Self::StrictTolerance { .. } => "StrictTolerance",
             Self::EarlierRollback { .. } => "EarlierRollback",
@@ -371,6 +399,7 @@ impl WaitingOn {
             Self::MaxFailuresExceeded { .. } => "MaxFailuresExceeded",
             Self::CatchUpHeld { .. } | Self::EarlierCatchUpHeld { .. } => "CatchUpHeld",
             Self::Cordoned { .. } => "Cordoned",
+            Self::ClusterMismatch { .. } => "ClusterMismatch",
             Self::AgentTooOld { .. } => "AgentTooOld",
             Self::Deferred { .. } => "Deferred",
             Self::Heartbeat { .. } => "Heartbeat",
@@ -383,11 +412,14 @@ impl WaitingOn {
             Self::SourceMissing { source: MissingSource::Unknown { .. } } => "SourceMissing",
             Self::SourceMissing { source: MissingSource::NotForNamespace { .. } } => "SourceNotAllowed",
             Self::SourceMissing { source: MissingSource::NotAllowed { .. } } => "AddressNotAllowed",
-            Self::GatePreflight { .. } | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",
+            Self::Preflight { finding: Finding::Pending, .. }
+            | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",
             Self::Gate { verdict: Some(Verdict::Fail), .. } => "GateFailed",
             Self::Gate { verdict: Some(Verdict::Inconclusive), .. } => "GateInconclusive",
             Self::Gate { verdict: Some(Verdict::NoData), .. } => "GateNoData",
-            Self::MetricsMissing { .. } => "MetricsMissing",
+            Self::Preflight { finding: Finding::SourceUnreachable, .. } => "SourceUnreachable",
+            Self::Preflight { finding: Finding::QueryRejected, .. } => "QueryRejected",
+            Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => "PlaceholderUnresolved",
             Self::ControlGroupDegraded { .. } => "ControlGroupDegraded",
             Self::GateUnconfigured => "GateUnconfigured",
             Self::Decision => "Decision",
@@ -395,16 +427,16 @@ impl WaitingOn {
     }
 
     /// Returns the waiting reason in the form used by the status and by plans.
-    pub(crate) fn status(&self, rollout: &str) -> WaitingOnStatus {
+    pub(crate) fn status(&self, rollout: &str, inputs: &Inputs) -> WaitingOnStatus {
         let until = self.until().map(time_from_millis);
-        WaitingOnStatus { reason: self.reason().to_owned(), message: self.message(rollout), until }
+        WaitingOnStatus { reason: self.reason().to_owned(), message: self.message_with_problem(rollout, inputs), until }
     }
 
     /// Returns the time at which the wait ends without intervention, if any.
     pub fn until(&self) -> Option<Millis> {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
-            Self::MemberHealth { until, .. } => *until,
+            Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
             _ => None,
         }
     }
@@ -420,6 +452,7 @@ impl WaitingOn {
             | Self::Conflicted { .. }
             | Self::Quarantined { .. }
             | Self::RollbackIncomplete { .. }
+            | Self::NoKnownGoodState { .. }
             | Self::MemberFailed { .. }
             | Self::HubUnreachable
             | Self::ProgressDeadlineExceeded { .. }
@@ -432,15 +465,16 @@ impl WaitingOn {
             | Self::MemberUnreachable { .. }
             | Self::StrictTolerance { .. }
             | Self::Cordoned { .. }
+            | Self::ClusterMismatch { .. }
             | Self::AgentTooOld { .. }
             | Self::MaxFailuresExceeded { .. }
             | Self::CatchUpHeld { .. }
             | Self::EarlierCatchUpHeld { .. }
             | Self::SourceMissing { .. }
-            | Self::MetricsMissing { .. }
             | Self::ControlGroupDegraded { .. }
             | Self::GateUnconfigured => true,
             Self::Gate { is_hold, .. } => *is_hold,
+            Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }
             | Self::NoPayload
             | Self::NoMembersSelected
@@ -452,13 +486,13 @@ impl WaitingOn {
             | Self::Deferred { .. }
             | Self::Paused { .. }
             | Self::MemberUnhealthy { .. }
+            | Self::MemberDisrupted { .. }
             | Self::Heartbeat { .. }
             | Self::Observation { .. }
             | Self::MemberHealth { .. }
             | Self::Pause { .. }
             | Self::Approval { .. }
             | Self::Soak { .. }
-            | Self::GatePreflight { .. }
             | Self::Decision => false,
         }
     }

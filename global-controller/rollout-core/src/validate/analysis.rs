@@ -6,9 +6,10 @@ use std::str::FromStr;
 
 use super::Problems;
 use crate::gate::comparison::COMPARISON_REQUIREMENT;
+use crate::gate::template::find_variable;
 use crate::{
-    Address, AlertRule, Analysis, AnalysisSchedule, Condition, MAX_METRICS, Metric, RateRule, Rule, SUCCESS_RATE,
-    SUCCESS_RATE_DROP, Template, WatchdogRule,
+    Address, AlertRule, Analysis, AnalysisSchedule, Condition, MAX_METRICS, Metric, QueryRanges, RateRule, Rule,
+    SUCCESS_RATE, SUCCESS_RATE_DROP, Step, Template, WatchdogRule,
 };
 
 /// The maximum number of labels in an alert matcher.
@@ -51,11 +52,22 @@ pub(super) fn check_analysis(analysis: &crds::Analysis, problems: &mut Problems)
         source,
         address,
         from,
+        query_language: analysis.query_language,
         success_rate,
         max_drop,
         metrics: parsed,
         alerts,
         schedule: check_schedule(analysis, problems),
+    }
+}
+
+/// Rejects queries whose ranges cannot produce evidence in time (rule 25).
+pub(super) fn check_ranges(analysis: &Analysis, steps: &[Step], soak_seconds: u32, problems: &mut Problems) {
+    let Some((pause, total)) = Step::pause_bounds(steps, soak_seconds) else { return };
+    for (field, query) in analysis.queries() {
+        if let Some(message) = QueryRanges::of(query).problem(pause.max(analysis.schedule.max_pause_seconds), total) {
+            problems.require(false, &field, query.as_str(), &message);
+        }
     }
 }
 
@@ -121,6 +133,12 @@ fn check_alerts(alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule 
     {
         let Some(text) = text else { continue };
         problems.require((1..=128).contains(&text.len()), &field(name), text, "must be 1 to 128 characters");
+    }
+    let matchers = labels.iter().flat_map(|(key, value)| [("match", key), ("match", value)]);
+    for (name, text) in matchers.chain([("clusterLabel", cluster_label)]) {
+        let is_literal = !text.contains("{{") && find_variable(text).is_none();
+        let message = "must not contain a placeholder: alerts are compared literally, and clusterLabel names the label that identifies the cluster";
+        problems.require(is_literal, &field(name), text, message);
     }
     let watchdog = watchdog.as_ref().map(|crds::Watchdog { alertname, silent_seconds }| {
         problems.check_range(&field("watchdog.silentSeconds"), *silent_seconds, 30, 86_400);

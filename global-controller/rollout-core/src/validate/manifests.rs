@@ -7,6 +7,7 @@ use crds::{Manifest, ObjectRef, is_dns_part};
 use serde_json::Value;
 
 use super::Problems;
+use crate::common::format;
 use crate::model::manifests::{MAX_DEPTH, depth};
 use crate::{JsonSize, MANIFESTS_LIMIT, Target};
 
@@ -50,17 +51,35 @@ pub(super) fn check_manifests(manifests: &[Manifest], problems: &mut Problems) -
         let object = manifest.object();
         check_manifest(&field, manifest, &object, problems);
         problems.require(
-            seen.insert(Target::of_object(&object)),
+            manifest.is_excluded_hook() || seen.insert(Target::of_object(&object)),
             &field,
             &object.to_string(),
             "must not be listed more than once",
         );
     }
+    problems.require(
+        manifests.is_empty() || !seen.is_empty(),
+        FIELD,
+        &format::list(&excluded_hooks(manifests)),
+        "must have an object to apply: hooks without an install or upgrade event never run",
+    );
     Some(size)
+}
+
+/// Returns the display names of the hooks that members never receive.
+pub(super) fn excluded_hooks(manifests: &[Manifest]) -> Vec<String> {
+    let hooks = manifests.iter().filter(|manifest| manifest.is_excluded_hook());
+    hooks.map(|hook| format::truncate_middle(&hook.object().to_string(), MAX_NAME_BYTES)).collect()
 }
 
 /// Checks one object, either as written or after a patch.
 pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRef, problems: &mut Problems) {
+    let depth = depth(&manifest.0);
+    problems.require(depth <= MAX_DEPTH, field, &format!("{depth} levels"), "must be nested at most 64 levels deep");
+    // An excluded hook is only stored. Hooks often have `generateName` instead of a name.
+    if manifest.is_excluded_hook() {
+        return;
+    }
     let ObjectRef { api_version: _, kind, namespace, name } = object;
     check_kind(field, object, problems);
     let is_list = kind.ends_with("List") && manifest.0.get("items").is_some_and(Value::is_array);
@@ -75,8 +94,6 @@ pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRe
     if !namespace.is_empty() {
         problems.check_dns_label(&format!("{field}.metadata.namespace"), namespace);
     }
-    let depth = depth(&manifest.0);
-    problems.require(depth <= MAX_DEPTH, field, &format!("{depth} levels"), "must be nested at most 64 levels deep");
     for key in SERVER_POPULATED_FIELDS {
         let is_absent = manifest.0.pointer("/metadata").is_none_or(|metadata| metadata.get(key).is_none());
         let message = "must not be set: it is populated by the cluster's API server";

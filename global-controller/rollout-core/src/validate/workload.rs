@@ -41,6 +41,14 @@ pub(super) fn check_workload(workload: &Workload, problems: &mut Problems) {
     if !images.is_empty() || set.is_empty() {
         check_images(&format!("{FIELD}.images"), images, problems);
     }
+    let keeps_pods =
+        matches!((api_version.as_str(), kind.as_str()), ("batch/v1", "Job") | ("v1", "ReplicationController"));
+    problems.require(
+        images.is_empty() || !keeps_pods,
+        &format!("{FIELD}.kind"),
+        kind,
+        "cannot replace its pods when images change; target a CronJob or Deployment, or roll out a Job with a new name in manifests",
+    );
     check_fields(workload, problems);
 }
 

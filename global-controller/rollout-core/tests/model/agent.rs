@@ -204,6 +204,8 @@ impl Report {
             ready: if self.ready { 2 } else { 0 },
             available: if self.ready { 2 } else { 0 },
             healthy: self.ready,
+            // Only agents change workloads in the model.
+            inherits_previous: true,
             ..crds::WorkloadObservation::default()
         };
         crds::RolloutAssignmentStatus {

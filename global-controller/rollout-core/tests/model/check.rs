@@ -1,9 +1,9 @@
 //! The safety guarantees, checked against the true state of the model instead of the leader's view.
 
-use rollout_core::{Command, RolloutState, Stage};
+use rollout_core::{Command, MemberStage, RolloutState, Stage};
 use stateright::{Model as _, Path, Property};
 
-use super::setup::{Fleet, PAUSE_UNITS};
+use super::setup::{Fleet, PAUSE_UNITS, initial_tag, tag_of};
 use super::state::{Proposal, State};
 use super::step::Action;
 use crate::liveness;
@@ -26,6 +26,8 @@ pub const ONE_LEADER: &str = "guarantee 4: only the current leader's decisions a
 pub const STEPS: &str = "guarantee 5: a step ends only after its members are healthy and its pause has elapsed";
 pub const BUDGETS: &str = "guarantee 6: failures stay within the failure budget";
 pub const QUARANTINE: &str = "a quarantined revision is never assigned, and a reverted one is never reapplied";
+pub const OUTCOME: &str =
+    "healthy members run a revision that succeeded, and after a rollback all run a known good image";
 pub const SOUND: &str = "every decision passes the linter";
 pub const TERMINATES: &str =
     "under fair scheduling, every state leads to a terminal phase or to a hold that a user can resolve";
@@ -44,6 +46,7 @@ pub fn properties() -> Vec<Property<Fleet>> {
         Property::always(STEPS, |_, state| holds(state, Guarantee::Steps)),
         Property::always(BUDGETS, |fleet, state| holds(state, Guarantee::Budgets) && within_budget(fleet, state)),
         Property::always(QUARANTINE, |_, state| holds(state, Guarantee::Quarantine)),
+        Property::always(OUTCOME, outcome_is_true),
         Property::always(SOUND, |_, state| holds(state, Guarantee::Sound)),
         Property::always(TERMINATES, liveness::terminates),
         Property::sometimes(SUCCEEDS, |_, state| stage(state) == Some(&Stage::Succeeded)),
@@ -67,7 +70,25 @@ fn stage(state: &State) -> Option<&Stage> {
 
 fn has_deferred_rollback(state: &State) -> bool {
     let mut records = state.committed.state.members.values();
-    records.any(|record| record.stage == rollout_core::MemberStage::Deferred)
+    records.any(|record| record.stage == MemberStage::Deferred)
+}
+
+/// Checks `Succeeded` and `RolledBack` against the images that the members really run.
+fn outcome_is_true(fleet: &Fleet, state: &State) -> bool {
+    let rollout = &state.committed.state;
+    let Some(run) = rollout.run().filter(|run| matches!(run.stage, Stage::Succeeded | Stage::RolledBack)) else {
+        return true;
+    };
+    let tag = tag_of(&run.payload.workload().unwrap().images);
+    fleet.names.iter().zip(&state.members).enumerate().all(|(number, (name, member))| {
+        let image = member.agent.image;
+        if run.stage == Stage::Succeeded {
+            return image == tag || !matches!(rollout.stage_of(name), MemberStage::Healthy { .. });
+        }
+        let known_good = [Some(initial_tag(number)), fleet.accepted_tag(rollout), state.accepted_earlier];
+        let is_pending = rollout.members.get(name).is_some_and(|record| record.stage.has_pending_rollback());
+        is_pending || (known_good.contains(&Some(image)) && image != tag)
+    })
 }
 
 fn holds(state: &State, guarantee: Guarantee) -> bool {

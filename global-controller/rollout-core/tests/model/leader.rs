@@ -32,7 +32,11 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
     let reports = named().filter_map(|(name, member)| Some((name, member.stored?.status(EPOCH))));
     Inputs {
         now,
-        desired: DesiredState::Present { rollout: Arc::clone(&fleet.rollouts[state.requested]) },
+        desired: if state.deleting {
+            DesiredState::Deleted { generation: 0 }
+        } else {
+            DesiredState::Present { rollout: Arc::clone(&fleet.rollouts[state.requested]) }
+        },
         members: reachability.map(|(name, reachability)| (name, facts(*reachability))).collect(),
         assignments: assignments.into_iter().collect(),
         reports: reports.collect(),
@@ -49,7 +53,16 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
 }
 
 fn facts(reachable: Reachability) -> MemberInfo {
-    MemberInfo { labels: BTreeMap::new(), reachable, cordoned: false, uploaded: true, api_level: crds::AGENT_API_LEVEL }
+    MemberInfo {
+        binding: crds::Binding::default(),
+        mismatch: None,
+        labels: BTreeMap::new(),
+        reachable,
+        cordoned: false,
+        uploaded: true,
+        api_level: crds::AGENT_API_LEVEL,
+        problem: None,
+    }
 }
 
 /// A memoized evaluation of `decide`.
@@ -65,8 +78,8 @@ pub struct Evaluation {
 /// Evaluates the leader's decision for the current state, with memoization.
 pub fn evaluate(fleet: &Fleet, state: &State) -> Arc<Evaluation> {
     let mut hasher = DefaultHasher::new();
-    let State { committed, leader, members, requested, .. } = state;
-    (committed, &leader.reachability, leader.judging_since, requested, now(fleet, state)).hash(&mut hasher);
+    let State { committed, leader, members, requested, deleting, .. } = state;
+    (committed, &leader.reachability, leader.judging_since, requested, deleting, now(fleet, state)).hash(&mut hasher);
     for member in members {
         (member.assigned, member.stored).hash(&mut hasher);
     }
@@ -174,6 +187,20 @@ fn apply(fleet: &Fleet, state: &mut State, proposal: &Proposal, precomputed: Opt
         state.stage_age = proposal.age;
     }
     state.committed = after;
+    if state.committed.state.header.finalizer_released && state.committed.claims.held.is_empty() {
+        recreate(fleet, state);
+    }
+}
+
+/// Replaces the deleted rollout with a new one. Its assignments and reports stay in flight.
+fn recreate(fleet: &Fleet, state: &mut State) {
+    let mut claims = state.committed.claims.clone();
+    if fleet.has_bug(Bug::RetainedStatesLost) {
+        claims.retained = rollout_core::RetainedStates::default();
+    }
+    (state.deleting, state.accepted_earlier) = (false, fleet.accepted_tag(&state.committed.state));
+    let new = RolloutState::new("checkout", &fleet.rollouts[state.requested].uid);
+    state.committed = Shared::<StoreContents>::from_value(StoreContents { state: new, assignments: [].into(), claims });
 }
 
 /// Returns the store's contents after a commit.
@@ -199,6 +226,9 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
             }
             Command::Release { member, target } => {
                 after.claims.release(member, target);
+            }
+            Command::SetRetained { uid, member, state } => {
+                after.claims.retained.set(uid, member, state.as_deref().cloned());
             }
             Command::DeleteUpload { .. }
             | Command::AcceptHub

@@ -14,7 +14,7 @@
 //!   in
 //!   nothing else are merged (see `state`), so no run is truncated within these bounds.
 //!
-//! Not modeled: workloads that become unhealthy after being healthy, the hub, claims of other rollouts, deletion, and
+//! Not modeled: workloads that become unhealthy after being healthy, the hub, claims of other rollouts, and
 //! members that join or leave. The `properties` tests cover those randomly.
 //!
 //! The tests take one to two minutes on one core. To print the number of states, run
@@ -38,8 +38,8 @@ use std::time::Instant;
 use stateright::{Checker as _, HasDiscoveries, Model as _};
 
 use check::{
-    BUDGETS, COMMITTED, DEFERS_ROLLBACK, FENCES, Guarantee, ONE_LEADER, QUARANTINE, REQUESTS_QUARANTINED, ROLLS_BACK,
-    SELF_REVERTS, SOUND, STEPS, SUCCEEDS, TERMINATES,
+    BUDGETS, COMMITTED, DEFERS_ROLLBACK, FENCES, Guarantee, ONE_LEADER, OUTCOME, QUARANTINE, REQUESTS_QUARANTINED,
+    ROLLS_BACK, SELF_REVERTS, SOUND, STEPS, SUCCEEDS, TERMINATES,
 };
 use setup::{Bug, Faults, Fleet, Setup};
 
@@ -78,6 +78,7 @@ const GOOD: Setup = Setup {
     name: "two members, good image",
     members: 2,
     images: &[2],
+    recreates: false,
     weight: 50,
     max_concurrency: 2,
     max_failures: 0,
@@ -128,6 +129,24 @@ fn bad_image_requested_again_after_rollback() {
     let faults = Faults { crashes: 1, stalls: 0, delays: 1, partitions: 0, restarts: 0 };
     let setup = Setup { name: "bad image, good image, bad image again", images: &[9, 2, 9], weight: 50, faults, ..BAD };
     explore(setup, &[SUCCEEDS, ROLLS_BACK, REQUESTS_QUARANTINED]);
+}
+
+/// The rollout of a good image is deleted at any time, and created again with a bad image.
+const RECREATED: Setup = Setup {
+    name: "recreated with a bad image",
+    images: &[2, 9],
+    recreates: true,
+    faults: Faults { crashes: 0, stalls: 0, delays: 0, partitions: 0, restarts: 0 },
+    ..GOOD
+};
+
+#[test]
+fn rule_51_rollout_is_deleted_and_recreated() {
+    explore(RECREATED, &[SUCCEEDS, ROLLS_BACK]);
+    let faults = Faults { crashes: 1, restarts: 1, ..RECREATED.faults };
+    let same_image = Setup { name: "recreated with the same image", members: 1, images: &[9, 9], faults, ..RECREATED };
+    explore(same_image, &[ROLLS_BACK]);
+    assert_detected(RECREATED, Bug::RetainedStatesLost, OUTCOME);
 }
 
 #[test]

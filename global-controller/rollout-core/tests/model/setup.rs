@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use crds::{RolloutAssignmentSpec, images_hash};
-use rollout_core::{Millis, Rollout};
+use rollout_core::{Millis, Rollout, RolloutState};
 
 use super::leader::Evaluation;
 use super::spec::Spec;
@@ -42,6 +42,8 @@ pub struct Setup {
     pub members: usize,
     /// The images that users request, in order. Image 2 is good, and image 9 never becomes ready.
     pub images: &'static [Tag],
+    /// Whether users request the next image by deleting the rollout and creating it again.
+    pub recreates: bool,
     /// Weight of the explicit step, in percent.
     pub weight: u8,
     pub max_concurrency: u8,
@@ -75,6 +77,8 @@ pub enum Bug {
     FailureCountLost,
     /// Commits lose the quarantine list.
     QuarantineLost,
+    /// A recreated rollout does not find the previous states that the deleted one retained.
+    RetainedStatesLost,
 }
 
 /// The model.
@@ -114,6 +118,13 @@ impl Fleet {
 
     pub fn has_bug(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
+    }
+
+    /// Returns the image of the rollout's accepted revision.
+    pub fn accepted_tag(&self, state: &RolloutState) -> Option<Tag> {
+        let accepted = state.header.accepted_revision.as_ref()?;
+        let is_accepted = |rollout: &Arc<Rollout>| rollout.payload.iter().any(|payload| payload.revision == *accepted);
+        self.rollouts.iter().position(is_accepted).map(|index| self.setup.images[index])
     }
 
     /// Returns the image with this hash.
@@ -163,5 +174,6 @@ fn rollout(setup: &Setup, names: &[String], index: usize) -> Rollout {
     spec.tolerance = setup.strict.then(|| "Strict".to_owned());
     spec.deadline_seconds = Some(i64::from(DEADLINE_UNITS) * UNIT / 1000);
     spec.generation = i64::try_from(index).unwrap() + 1;
+    spec.recreations = u32::from(setup.recreates && index > 0);
     spec.validate().unwrap()
 }

@@ -87,6 +87,10 @@ pub struct State {
     pub members: Vec<Member>,
     /// The index of the rollout that users currently request.
     pub requested: usize,
+    /// Whether the rollout is being deleted, to be created again as the requested one.
+    pub deleting: bool,
+    /// The image of a deleted rollout that had succeeded.
+    pub accepted_earlier: Option<Tag>,
     pub remaining_faults: Faults,
     /// Time units since the run, step or stage last changed. At most [`LONG_AGO_UNITS`].
     pub stage_age: u8,

@@ -71,6 +71,8 @@ impl Model for Fleet {
             deposed: None,
             members: (0..count).map(|number| Member::new(Agent::new(initial_tag(number)))).collect(),
             requested: 0,
+            deleting: false,
+            accepted_earlier: None,
             remaining_faults: self.setup.faults,
             stage_age: 0,
             violation: None,
@@ -165,7 +167,10 @@ impl Fleet {
     /// Applies an action to the state. Returns false if it has no effect.
     pub fn apply_action(&self, state: &mut State, action: Action) -> bool {
         match action {
-            Action::RequestNextImage => state.requested += 1,
+            Action::RequestNextImage => {
+                state.requested += 1;
+                state.deleting = self.setup.recreates;
+            }
             Action::Decide if self.has_bug(Bug::ActsBeforeCommit) => {
                 let decided = leader::propose(self, state);
                 leader::commit(self, state);

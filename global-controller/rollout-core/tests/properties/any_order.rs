@@ -14,6 +14,9 @@ use crate::simulation::metrics::{configured, no_series, of_thousand, single_valu
 use crate::simulation::scenarios::{config, image, name, one_of};
 use crate::simulation::{Simulation, Spec, images};
 
+/// The maximum number of decision rounds in one `Finish` event: enough for most runs of five members.
+const FINISH_ROUNDS: usize = 30;
+
 /// An event in a scenario. Members are identified by number.
 #[derive(Clone, Debug)]
 enum Event {
@@ -33,6 +36,10 @@ enum Event {
     Drift(usize),
     /// The workload is deleted from the member before it is assigned an update.
     DeleteWorkload(usize),
+    /// A user sets the spec's image by hand, on a member without an assignment.
+    ApplyByHand(usize),
+    /// The rollout is deleted and created again.
+    Recreate,
     IfMissing(Option<String>),
     Join(usize),
     Leave(usize),
@@ -41,6 +48,10 @@ enum Event {
     Hub(bool),
     Pause(bool),
     Payload(Option<u8>),
+    /// The payload returns to the accepted revision, if there is one.
+    Revert,
+    /// The rollout runs until it ends or needs a user, so that scenarios often have an accepted revision.
+    Finish,
     Steps(String),
     Soak(Option<i64>),
     Concurrency(Option<String>),
@@ -211,6 +222,8 @@ fn event(count: usize) -> impl Strategy<Value = Event> {
         2 => member.clone().prop_map(AgentDeadline),
         2 => member.clone().prop_map(Drift),
         1 => member.clone().prop_map(DeleteWorkload),
+        1 => member.clone().prop_map(ApplyByHand),
+        2 => Just(Recreate),
         2 => select(vec![None, Some("Skip")]).prop_map(|policy| IfMissing(policy.map(str::to_owned))),
         2 => member.clone().prop_map(Join),
         2 => member.clone().prop_map(Leave),
@@ -218,7 +231,9 @@ fn event(count: usize) -> impl Strategy<Value = Event> {
         3 => (member.clone(), reach).prop_map(|(member, reach)| SetReachability(member, reach)),
         1 => any::<bool>().prop_map(Hub),
         2 => any::<bool>().prop_map(Pause),
-        2 => proptest::option::weighted(0.9, 2..7_u8).prop_map(Payload),
+        4 => proptest::option::weighted(0.9, 2..7_u8).prop_map(Payload),
+        4 => Just(Revert),
+        3 => Just(Finish),
         2 => prop_oneof![4 => steps(), 1 => Just("[{setWeight: 101}]".to_owned())].prop_map(Steps),
         1 => soak().prop_map(Soak),
         1 => concurrency().prop_map(Concurrency),
@@ -315,10 +330,15 @@ impl Scenario {
             }
             Event::AgentDeadline(member) => sim.expire_agent_deadline(&name(member)),
             Event::Drift(member) => {
-                if let Some(agent) = sim.agents.get_mut(&name(member)) {
-                    agent.live_images = Some(images(&format!("manual-{}", sim.now)));
+                let tag = format!("manual-{}", sim.now);
+                self.set_image(&name(member), &tag);
+            }
+            Event::ApplyByHand(member) => {
+                if let Some(tag) = sim.spec.image.clone().filter(|_| !sim.assignments.contains_key(&name(member))) {
+                    self.set_image(&name(member), &tag);
                 }
             }
+            Event::Recreate => self.recreate(),
             Event::DeleteWorkload(member) => {
                 let member = name(member);
                 let assigned =
@@ -336,6 +356,8 @@ impl Scenario {
             Event::Hub(fresh) => sim.hub_fresh = fresh,
             Event::Pause(paused) => sim.edit(|spec| spec.paused = paused),
             Event::Payload(tag) => sim.edit(|spec| spec.image = tag.map(image)),
+            Event::Revert => self.revert(),
+            Event::Finish => self.finish(),
             Event::Steps(steps) => sim.edit(|spec| spec.steps = steps),
             Event::Soak(seconds) => sim.edit(|spec| spec.soak_seconds = seconds),
             Event::Concurrency(limit) => sim.edit(|spec| spec.max_concurrency = limit),
@@ -380,6 +402,59 @@ impl Scenario {
                 sim.now = sim.now.max(next.unwrap_or(sim.now));
             }
         }
+    }
+
+    fn revert(&mut self) {
+        let state = &self.sim.state;
+        let accepted =
+            state.header.accepted_revision.as_ref().and_then(|revision| state.history.payloads.get(revision));
+        if let Some(workload) = accepted.and_then(crds::Payload::workload) {
+            let tag = workload.images["app"].trim_start_matches("shop:").to_owned();
+            self.sim.edit(|spec| spec.image = Some(tag));
+        }
+    }
+
+    fn finish(&mut self) {
+        for _ in 0..FINISH_ROUNDS {
+            self.decide_all();
+            let reports = self.sim.reports.clone();
+            self.apply_event(Event::ReconcileAll);
+            if self.sim.reports == reports && !self.sim.approve_if_waiting() {
+                if self.sim.state.run().is_none_or(rollout_core::Run::is_finished) {
+                    return;
+                }
+                self.apply_event(Event::Wake);
+                self.apply_event(Event::Measure);
+            }
+        }
+    }
+
+    fn set_image(&mut self, member: &str, tag: &str) {
+        let Some(agent) = self.sim.agents.get_mut(member) else { return };
+        agent.live_images = Some(images(tag));
+        // A change between two rollouts makes the live state the previous state, unless an `Apply` is under way.
+        if self.sim.state.members.get(member).is_none_or(|record| record.inherited.is_some())
+            && self.original.remove(member).is_some()
+        {
+            self.exempt.insert(member.to_owned());
+        }
+    }
+
+    /// Recreates the rollout. The original images stay the rollback target of members that an unfinished run left
+    /// behind.
+    fn recreate(&mut self) {
+        let before = self.sim.state.clone();
+        if self.sim.deleted || !self.sim.recreate() {
+            return;
+        }
+        let sim = &self.sim;
+        self.original.retain(|member, original| {
+            let is_settled = before.members.get(member).is_some_and(|record| record.run <= before.header.settled_run);
+            let agent = &sim.agents[member];
+            let is_left = !agent.is_changed_by_hand() && agent.live_images.as_ref() != Some(original);
+            is_left && !is_settled && sim.members.contains_key(member)
+        });
+        self.previous_reports.clear();
     }
 
     fn reconcile_agent(&mut self, member: &str) {
@@ -653,6 +728,30 @@ proptest! {
     }
 
     #[test]
+    fn rule_51_failure_after_any_recreations_restores_the_last_known_good_images(
+        spec in spec(6),
+        rounds in proptest::collection::vec((2..5_u8, 0..12_usize, Just((0..6).map(name).collect::<Vec<_>>()).prop_shuffle()), 1..4),
+    ) {
+        let mut sim = unattended(6, Spec { rollback: None, max_failures: None, ..spec }, |_| false);
+        let mut known_good = sim.running_images();
+        for (tag, steps, order) in rounds {
+            sim.edit(|spec| (spec.image, spec.targets) = (Some(format!("v{tag}")), order));
+            for _ in 0..steps {
+                sim.reconcile_agents();
+                sim.now = sim.wake_at.filter(|_| sim.reason() == "Pause").unwrap_or(sim.now);
+                sim.decide();
+            }
+            if sim.state.header.accepted_revision.is_some() {
+                known_good = sim.running_images();
+            }
+            prop_assert!(sim.recreate());
+        }
+        sim.edit(|spec| spec.image = Some("bad".to_owned()));
+        sim.run_to_completion();
+        prop_assert_eq!((sim.phase(), sim.running_images()), (crds::Phase::RolledBack, known_good));
+    }
+
+    #[test]
     fn member_scope_rolls_back_only_failed_members(
         spec in spec(12),
         bad in proptest::collection::btree_set(0..12_usize, 0..6),
@@ -805,6 +904,32 @@ proptest! {
         scenario.sim.edit(|spec| spec.image = Some("v9".to_owned()));
         scenario.sim.run_to_completion();
         assert_succeeded(&scenario.sim);
+    }
+}
+
+proptest! {
+    #![proptest_config(config(60))]
+
+    #[test]
+    fn rule_52_revert_among_other_events_never_quarantines_the_accepted_revision(
+        spec in spec(5),
+        before in proptest::collection::vec(event(6), 0..10),
+        after in proptest::collection::vec(event(6), 0..20),
+    ) {
+        use Event::*;
+        let mut scenario = Scenario::new(unattended(5, spec, |_| false));
+        scenario.sim.run_to_completion();
+        let midway = [Payload(Some(3)), ReconcileAll, ReconcileAll];
+        for event in midway.into_iter().chain(before).chain([Revert]).chain(after) {
+            let restored = scenario.sim.state.run().filter(|run| run.restoring).map(|run| run.revision.clone());
+            scenario.apply_event(event);
+            scenario.decide_all();
+            prop_assert!(restored.is_none_or(|revision| !scenario.sim.state.header.quarantine.contains(&revision)));
+            prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
+        }
+        scenario.heal(6);
+        scenario.sim.run_to_completion();
+        assert_ended(&scenario.sim);
     }
 }
 

@@ -146,15 +146,11 @@ fn rule_27_lost_alert_holds_only_a_run_that_it_could_have_failed() {
 fn rule_27_missing_watchdog_is_no_data() {
     let mut sim = fixture("{match: {severity: critical}, watchdog: {silentSeconds: 90}}");
     sim.run_for(60);
-    assert_eq!(sim.reason(), "GateNoData", "the watchdog was never received");
-    assert!(
-        sim.message().contains(
-            "alert Watchdog was not received from 2 clusters (m1, m2) for 90s, so other alerts may be missed"
-        )
-    );
+    assert_eq!((sim.reason(), sim.applied_members().len()), ("SourceUnreachable", 0), "never received");
+    assert!(sim.message().contains("alert Watchdog was not received from cluster m1 for 90s"), "{}", sim.message());
     assert_eq!(sim.phase(), Phase::Holding);
     sim.fire_alert("w", &[("alertname", "Watchdog")], 9_999);
-    sim.settle();
+    sim.run_for(90);
     assert_eq!(sim.reason(), "done");
 
     let mut sim = self::fixture("{match: {severity: critical}, watchdog: {silentSeconds: 30}}");
@@ -232,4 +228,23 @@ fn alerts_and_metrics_form_one_gate() {
         "{lines:?}"
     );
     assert_eq!(sim.reason(), "done");
+}
+
+#[test]
+fn rule_26_alert_gate_warns_if_alerts_could_be_missed() {
+    let mut sim = fixture("{match: {severity: critical}}");
+    sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "eks-m1")], 0);
+    sim.settle();
+    let [unattributed, unverified] = sim.summary().status.gate.unwrap().warnings.try_into().unwrap();
+    assert!(unattributed.contains("its label cluster names no MemberCluster"), "{unattributed}");
+    assert!(unverified.contains("spec.analysis.alerts.watchdog"), "{unverified}");
+}
+
+#[test]
+fn rule_25_placeholder_in_an_alert_matcher_is_invalid() {
+    for alerts in
+        ["{match: {cluster: '{{cluster}}'}}", "{match: {team: '${TEAM}'}}", "{match: {a: b}, clusterLabel: $label}"]
+    {
+        assert!(fixture(alerts).rollout().is_err(), "{alerts}");
+    }
 }

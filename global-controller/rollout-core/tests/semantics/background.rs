@@ -61,6 +61,7 @@ fn nothing_is_measured_between_pauses_without_background() {
 fn background_starts_one_interval_after_the_first_healthy_member() {
     let mut sim = fixture("{interval: 10, background: true}");
     sim.decide();
+    sim.run_preflights();
     assert_eq!(sim.due_measurements().next_at, None, "no member can be measured yet");
     sim.send_reports(&["m1", "m2", "m3", "m4"], ReportOutcome::Observed);
     sim.decide();
@@ -236,7 +237,8 @@ fn success_rate_with_control_group_is_measured_only_in_pauses() {
     sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
     sim.run_for(30);
     assert_eq!(sim.reason(), "MemberHealth");
-    let measured: Vec<String> = sim.samples.keys().map(ToString::to_string).collect();
+    let measured: Vec<String> =
+        sim.samples.keys().filter(|key| key.metric != "_preflight").map(ToString::to_string).collect();
     assert_eq!(measured, ["lag on m1 (background)"]);
     sim.stub_metric("lag", Some("m1"), single_value(2.0));
     sim.run_for(10);

@@ -199,11 +199,14 @@ fn rule_07_run_from_a_version_without_claims_acquires_them_before_assigning() {
 fn fleet(names: &[&str]) -> Map<MemberInfo> {
     let reachable = Reachability::Reachable;
     let facts = || MemberInfo {
+        binding: crds::Binding::default(),
+        mismatch: None,
         labels: BTreeMap::new(),
         reachable,
         cordoned: false,
         uploaded: true,
         api_level: crds::AGENT_API_LEVEL,
+        problem: None,
     };
     names.iter().map(|name| ((*name).to_owned(), facts())).collect()
 }

@@ -20,7 +20,9 @@ fn rule_34_deletion_releases_the_finalizer_once_withdrawals_are_durable() {
         sim.decide(),
         [
             "Normal Deleting: Rollout deleted in run 1: revision v2 was assigned to 2 of 4 clusters. Assignments are withdrawn, and workloads are left unchanged.",
+            "Retain m01: previous v1",
             "Withdraw m01: run 1 v2 over v1, previous v1",
+            "Retain m02: previous v1",
             "Withdraw m02: run 1 v2 over v1, previous v1",
         ]
     );
@@ -59,7 +61,12 @@ fn rule_34_unreachable_members_unreachable_hub_and_pause_do_not_delay_deletion()
     sim.deleted = true;
     assert_eq!(
         sim.decide_commands(),
-        ["Withdraw m01: run 1 v2 over v1, previous v1", "Withdraw m02: run 1 v2 over v1, previous v1"]
+        [
+            "Retain m01: previous v1",
+            "Withdraw m01: run 1 v2 over v1, previous v1",
+            "Retain m02: previous v1",
+            "Withdraw m02: run 1 v2 over v1, previous v1"
+        ]
     );
     assert_eq!(sim.decide_commands(), ["ReleaseFinalizer"]);
 }
@@ -116,5 +123,8 @@ fn rule_34_pending_withdrawal_is_not_repeated() {
     sim.add_member("m02", "test");
     sim.decide();
     sim.deleted = true;
-    assert_eq!(sim.decide_commands(), ["Withdraw m01: run 1 v2 over v1, previous v1"]);
+    assert_eq!(
+        sim.decide_commands(),
+        ["Retain m01: previous v1", "Withdraw m01: run 1 v2 over v1, previous v1", "Retain m02: previous v1"]
+    );
 }

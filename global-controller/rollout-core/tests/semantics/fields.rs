@@ -135,6 +135,10 @@ fn rule_45_fields_are_validated_individually() {
     }
     let with_images = |more: &str| format!("{{{CLONE_SET}, images: {{app: a}}, set: [{more}]}}");
     for (workload, expected) in [
+        (
+            "{apiVersion: batch/v1, kind: Job, namespace: shop, name: a, images: {app: a}}".to_owned(),
+            "cannot replace its pods",
+        ),
         (with_images("{path: spec.template, value: {}}"), "must not duplicate or overlap"),
         (
             with_images("{path: 'spec.template.spec.containers[name=app].image', value: b}"),

@@ -579,3 +579,54 @@ fn rule_29_cause_of_the_first_failure_is_shown_while_the_run_is_the_latest() {
     assert_eq!(sim.phase(), Phase::RolledBack);
     assert!(sim.message().contains(cause), "{}", sim.message());
 }
+
+fn hook(annotations: &str) -> String {
+    format!(
+        "{{apiVersion: batch/v1, kind: Job, metadata: {{namespace: shop, name: hook, annotations: {{{annotations}}}}}}}"
+    )
+}
+
+#[test]
+fn rule_03_only_install_and_upgrade_hooks_are_delivered() {
+    for (annotations, is_delivered) in [
+        ("helm.sh/hook: pre-delete", false),
+        ("helm.sh/hook: ' Post-Delete , pre-rollback,post-rollback'", false),
+        ("helm.sh/hook: 'test,test-success,test-failure'", false),
+        ("helm.sh/hook: predelete", false),
+        ("helm.sh/hook: ''", false),
+        ("helm.sh/hook: post-delete, argocd.argoproj.io/hook: Skip", false),
+        ("argocd.argoproj.io/hook: 'PreDelete,PostDelete,SyncFail'", false),
+        ("helm.sh/hook: 'pre-delete, Post-Install'", true),
+        ("helm.sh/hook: 'pre-install,pre-upgrade'", true),
+        ("argocd.argoproj.io/hook: PreSync", true),
+        ("helm.sh/hook-weight: '1'", true),
+    ] {
+        let objects = [config("a"), hook(annotations)];
+        let mut sim = fleet(2, &objects);
+        sim.run_to_completion();
+        let manifests: Vec<crds::Manifest> = crds::yaml::from_str(&list(&objects)).unwrap();
+        let sent = rollout_core::manifests::render(&manifests, &[], &[]).unwrap();
+        let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
+        let expected = 1 + usize::from(is_delivered);
+        assert_eq!((sent.len(), plan.delivers[0].objects.len()), (expected, expected), "{annotations}");
+        for text in [plan.notes.concat(), sim.condition("Accepted").message] {
+            assert_eq!(text.contains("Job shop/hook"), !is_delivered, "{annotations}: {text}");
+        }
+    }
+}
+
+#[test]
+fn rule_03_hook_cannot_be_hidden_or_be_the_whole_payload() {
+    let delete = hook("helm.sh/hook: pre-delete");
+    assert!(problems(std::slice::from_ref(&delete))[0].contains("must have an object to apply"));
+    let nested = format!("{{apiVersion: v1, kind: List, metadata: {{name: all}}, items: [{delete}]}}");
+    assert!(problems(&[nested])[0].contains("must be a single object"));
+    let unnamed = delete.replace("name: hook", "generateName: hook-");
+    let mut sim = fleet(1, &[config("a"), delete, unnamed, hook("helm.sh/hook: pre-install")]);
+    assert!(sim.rollout().is_ok(), "an excluded hook needs no unique name");
+    let patch = "[{op: add, path: /metadata/annotations, value: {helm.sh/hook: pre-delete}}]";
+    let target = "target: {kind: ConfigMap, name: a}";
+    let overrides = format!("[{{clusterSelector: {{matchLabels: {{env: prod}}}}, {target}, jsonPatch: {patch}}}]");
+    sim.edit(|spec| spec.overrides = Some(overrides));
+    assert!(sim.message().contains("patch changes the hook annotation"), "{}", sim.message());
+}

@@ -37,49 +37,6 @@ fn configured_success_rate_is_the_default_analysis() {
 }
 
 #[test]
-fn rule_26_default_gate_preflight_must_find_traffic_before_any_update() {
-    let mut sim = canaries(60, "");
-    sim.stub_metric("success-rate", Some("m1"), no_series());
-    sim.run_for(20);
-    assert_eq!((sim.reason(), sim.applied_members().len()), ("MetricsMissing", 0), "{}", sim.message());
-    let expected = [
-        "no requests to Deployment shop/checkout found on cluster m1 (query: total{cluster=\"m1\"}[300s]). Check that Prometheus scrapes",
-    ];
-    assert!(expected.iter().all(|part| sim.message().contains(part)), "{}", sim.message());
-    // Any series is enough to show that the query is correct.
-    sim.stub_metric("success-rate", Some("m1"), single_value(0.0));
-    sim.run_for(5);
-    assert_eq!((sim.reason(), sim.applied_members().len()), ("Pause", 2), "{}", sim.message());
-}
-
-#[test]
-fn rule_26_preflight_is_skipped_for_an_unhealthy_workload() {
-    let mut sim = canaries(60, "");
-    for agent in sim.agents.values_mut() {
-        agent.healthy = false;
-    }
-    sim.stub_metric("success-rate", Some("m1"), no_series());
-    sim.settle();
-    assert_eq!((sim.reason(), sim.applied_members().len()), ("Pause", 2), "{}", sim.message());
-}
-
-#[test]
-fn rule_26_preflight_is_skipped_without_a_pause() {
-    let mut sim = canaries(0, "");
-    sim.stub_metric("success-rate", Some("m1"), no_series());
-    sim.settle();
-    assert!(!sim.applied_members().is_empty(), "{}", sim.message());
-}
-
-#[test]
-fn rule_26_preflight_is_skipped_for_explicit_analysis() {
-    let mut sim = canaries(60, "{interval: 10}");
-    sim.stub_metric("success-rate", Some("m1"), no_series());
-    sim.settle();
-    assert_eq!(sim.reason(), "Pause");
-}
-
-#[test]
 fn failed_gate_stays_in_the_status_with_its_queries_and_time() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.run_for(15);
@@ -324,6 +281,47 @@ fn rule_25_window_starts_when_the_member_became_healthy() {
     let queries: Vec<&str> = due[0].queries.iter().map(|query| query.text.as_str()).collect();
     assert_eq!(queries, ["good{cluster=\"m1\"}[10s]", "total{cluster=\"m1\"}[10s]"]);
     assert_eq!((due[0].window_seconds, &due[0].target), (10, &QueryTarget::Source("central".to_owned())));
+}
+
+#[test]
+fn rule_25_baseline_that_reaches_the_update_holds_until_its_offset_is_increased() {
+    let analysis = |offset: &str| {
+        let metric = format!("{{name: errors, query: 'a / a offset {offset}', condition: value < 1}}");
+        format!("{{interval: 10, minSamples: 100, metrics: [{metric}]}}")
+    };
+    assert_eq!(canaries(60, &analysis("30s")).reason(), "Invalid");
+    let mut sim = canaries(60, &analysis("10m"));
+    sim.run_for(590);
+    assert_eq!(sim.samples[&key("errors", None)].verdict, Verdict::Pass);
+    sim.run_for(600);
+    assert_eq!(sim.reason(), "GateInconclusive");
+    sim.edit(|spec| spec.analysis = Some(analysis("1d")));
+    sim.run_for(1100);
+    assert_eq!(sim.reason(), "done");
+}
+
+#[test]
+fn rule_25_default_query_that_outlasts_the_pause_is_a_warning() {
+    let mut sim = canaries(60, "");
+    sim.gates.success_rate.total = "increase(total[5m])".parse().unwrap();
+    sim.settle();
+    let [warning] = sim.summary().status.gate.unwrap().warnings.try_into().unwrap();
+    assert!(warning.contains("looks back 300s, more than the 60s pause"), "{warning}");
+}
+
+#[test]
+fn rule_25_only_promql_is_batched() {
+    for (analysis, source_language, is_batched) in [
+        ("{interval: 10}", crds::QueryLanguage::MetricsQl, false),
+        ("{interval: 10, queryLanguage: Other}", crds::QueryLanguage::PromQl, false),
+        ("{interval: 10, queryLanguage: PromQL}", crds::QueryLanguage::MetricsQl, true),
+    ] {
+        let mut sim = canaries(60, analysis);
+        sim.gates.query_languages.insert("central".to_owned(), source_language);
+        sim.settle();
+        sim.advance(10);
+        assert_eq!(sim.due_measurements().requests[0].queries[0].member_pattern.is_some(), is_batched, "{analysis}");
+    }
 }
 
 #[test]

@@ -33,7 +33,8 @@ fn rule_13_observation_comes_first_and_becomes_the_previous_state() {
     assert_eq!(sim.decide_commands(), ["Apply m1: run 1 v2 over v1+proxy=proxy:v7, previous v1+proxy=proxy:v7"]);
     let mut images = images("v1");
     images.insert("proxy".to_owned(), "proxy:v7".to_owned());
-    let previous = PreviousState { uid: "w1".to_owned(), images, healthy: false, snapshot: None };
+    let previous =
+        PreviousState { uid: "w1".to_owned(), images, healthy: false, snapshot: None, matched_revision: None };
     assert_eq!(sim.state.members["m1"].previous.as_ref(), Some(&previous));
 }
 

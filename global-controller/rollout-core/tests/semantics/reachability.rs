@@ -135,3 +135,20 @@ fn rule_38_member_with_unknown_reachability_is_not_assigned_apply() {
     assert_eq!(sim.decide(), [""; 0]);
     assert_eq!(sim.reason(), "Heartbeat");
 }
+
+#[test]
+fn rule_38_error_of_a_blocked_member_is_in_the_waiting_message() {
+    for (reachable, reason) in
+        [(Reachability::Reachable, "MemberHealth"), (Reachability::Unreachable, "MemberUnreachable")]
+    {
+        let mut sim = two_applying();
+        let problem = Some(format!("Unauthorized {} (401)", "x".repeat(2_000)));
+        let info = rollout_core::MemberInfo { reachable, problem, ..sim.members.get("m01").unwrap().clone() };
+        sim.members.insert("m01".to_owned(), info);
+        sim.decide();
+        let message = sim.message();
+        assert_eq!(sim.reason(), reason);
+        assert!(message.contains("Cluster m01 is blocked: Unauthorized") && message.ends_with("(401)"), "{message}");
+        assert!(sim.clusters().iter().any(|line| line.starts_with("m01") && line.contains("Blocked: Unauthorized")));
+    }
+}

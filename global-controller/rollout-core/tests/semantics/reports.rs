@@ -19,7 +19,7 @@ fn rule_21_missing_workload_is_reported_before_any_update() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning WorkloadMissing: Deployment shop/checkout or one of its containers is missing on cluster m02: WorkloadMissing: no Deployment shop/checkout. Create it, deselect the affected clusters, or set ifMissing: Skip."
+            "Warning WorkloadMissing: Deployment shop/checkout or one of its containers is missing on cluster m02: WorkloadMissing: no Deployment shop/checkout. Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip."
         ]
     );
     assert_eq!(sim.summary().status.phase, Some(Phase::Holding));

@@ -184,7 +184,9 @@ fn rule_34_deletion_during_a_rollback_finishes_the_rollback_first() {
         "the wait is bounded by the deadlines"
     );
     let assignments = sim.decide_commands();
-    assert_eq!(assignments.len(), 4, "{assignments:?}");
-    assert!(assignments.iter().all(|assignment| assignment.starts_with("Withdraw ")), "{assignments:?}");
+    let (withdrawals, others): (Vec<String>, Vec<String>) =
+        assignments.into_iter().partition(|line| line.starts_with("Withdraw "));
+    assert_eq!(withdrawals.len(), 4, "{withdrawals:?}");
+    assert_eq!(others, ["Retain m03: previous v0"], "only m03 has not rolled back");
     assert_eq!(sim.decide_commands(), ["ReleaseFinalizer"]);
 }

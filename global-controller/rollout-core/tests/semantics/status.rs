@@ -301,3 +301,26 @@ fn each_hold_emits_one_event() {
     sim.set_unreachable("m1");
     assert_eq!(count_warnings(&mut sim), 1, "a recurring hold emits a new event");
 }
+
+#[test]
+fn rule_48_changed_spec_is_not_ready_or_complete_before_or_after_the_decision() {
+    let rows: [fn(&mut Spec); 6] = [
+        |spec| spec.image = Some("v3".to_owned()),
+        |spec| (spec.image, spec.paused) = (Some("v3".to_owned()), true),
+        |spec| spec.image = None,
+        |spec| spec.steps = "[{setWeight: 101}]".to_owned(),
+        |spec| spec.targets = vec!["new".to_owned()],
+        |spec| spec.selector = Some("{matchLabels: {env: none}}".to_owned()),
+    ];
+    for edit in rows {
+        let mut sim = Simulation::with_fleet(2, Spec::selecting("[{setWeight: 50}]"));
+        sim.add_member("new", "test");
+        sim.run_to_completion();
+        sim.edit(edit);
+        for _ in 0..2 {
+            let statuses = ["Ready", "Complete"].map(|kind| sim.condition(kind).status);
+            assert_eq!(statuses, [Some(false); 2], "{:?}", sim.spec);
+            sim.decide();
+        }
+    }
+}

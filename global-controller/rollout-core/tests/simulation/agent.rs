@@ -28,6 +28,8 @@ pub struct Agent {
     pub desired: i32,
     /// Whether a partition keeps old pods of the workload running.
     pub partial: bool,
+    /// The state of the pods that the agent reports while the workload is unhealthy.
+    pub pod_state: Option<crds::PodState>,
     /// Whether every payload applied to this member stays unhealthy.
     pub never_healthy: bool,
     /// The cause that the agent reports while the workload is unhealthy.
@@ -40,6 +42,8 @@ pub struct Agent {
     reverted: Option<RolloutAssignmentSpec>,
     /// The fence and content hash of the last apply.
     applied: Option<(Fence, String)>,
+    /// The workload's images and the objects right after the last apply.
+    left_behind: Option<(Option<Images>, String)>,
     /// The fence under which the assignment first arrived. Fields other than the payload may have changed since.
     first_fence: Fence,
     sequence: i64,
@@ -55,12 +59,14 @@ impl Default for Agent {
             healthy: true,
             desired: 2,
             partial: false,
+            pod_state: None,
             never_healthy: false,
             cause: None,
             rollback_rejection: None,
             assignment: None,
             reverted: None,
             applied: None,
+            left_behind: None,
             first_fence: Fence::default(),
             sequence: 0,
         }
@@ -120,6 +126,7 @@ impl Simulation {
         agent.first_fence = agent.first_fence(&spec);
         if let Some(images) = images_after(&spec, outcome) {
             agent.apply_payload(&spec, images, outcome);
+            agent.left_behind = Some((agent.live_images.clone(), agent.objects.clone()));
             agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion);
         }
         let report = agent.build_report(&spec, outcome, message);
@@ -176,6 +183,7 @@ impl Simulation {
         if spec.intent == Intent::Apply && spec.on_deadline == OnDeadline::Rollback && applied && !healthy {
             let images = images_after(&spec, ReportOutcome::Reverted).expect("the assignment has a previous state");
             agent.apply_payload(&spec, images, ReportOutcome::Reverted);
+            agent.left_behind = Some((agent.live_images.clone(), agent.objects.clone()));
             agent.reverted = Some(spec.clone());
             let report = agent.build_report(&spec, ReportOutcome::Reverted, "");
             if let Some(local) = agent.assignment.as_mut() {
@@ -197,6 +205,23 @@ impl Agent {
     /// Returns true if the agent has ever applied anything.
     pub fn has_applied(&self) -> bool {
         self.applied.is_some()
+    }
+
+    /// Returns true if someone else has changed the member since the agent's last apply.
+    pub fn is_changed_by_hand(&self) -> bool {
+        self.left_behind
+            .as_ref()
+            .is_some_and(|(images, objects)| (images, objects) != (&self.live_images, &self.objects))
+    }
+
+    /// Returns true if the assignment has an inherited previous state that is no longer valid.
+    fn has_outdated_previous(&self, spec: &RolloutAssignmentSpec) -> bool {
+        let Some(previous) = spec.previous.as_ref().filter(|_| spec.inherited.is_some()) else { return false };
+        let is_unchanged = match &previous.snapshot {
+            Some(snapshot) => *snapshot == snapshot_name(&self.objects),
+            None => self.live_images.as_ref() == Some(&previous.images),
+        };
+        !is_unchanged && (self.left_behind.is_none() || self.is_changed_by_hand())
     }
 
     /// Returns the outcome that a correct agent reports after carrying out `spec`.
@@ -222,6 +247,7 @@ impl Agent {
         match spec.intent {
             Intent::Observe => ReportOutcome::Observed,
             Intent::Withdraw => ReportOutcome::Withdrawn,
+            Intent::Rollback if !started && self.has_outdated_previous(spec) => ReportOutcome::PreviousChanged,
             Intent::Apply | Intent::Rollback if spec.on_drift == OnDrift::Report && !in_sync => ReportOutcome::Drifted,
             Intent::Apply if self.has_reverted(spec) => ReportOutcome::Reverted,
             Intent::Apply if !(started || in_sync || expected) => ReportOutcome::PreviousChanged,
@@ -264,9 +290,7 @@ impl Agent {
             self.applied = Some((spec.fence, restored));
             return;
         }
-        if self.objects != hash {
-            self.snapshots.insert(snapshot_name(&self.objects), self.objects.clone());
-        }
+        self.snapshots.insert(snapshot_name(&self.objects), self.objects.clone());
         self.objects.clone_from(&hash);
         self.applied = Some((spec.fence, hash));
     }
@@ -321,8 +345,12 @@ impl Agent {
             ready: self.desired,
             available: self.desired,
             healthy: self.healthy,
+            serving: self.healthy,
             partial: self.healthy && self.partial,
+            pod_state: self.pod_state.filter(|_| !self.healthy),
             snapshot: spec.manifests.is_some().then(|| snapshot_name(&self.objects)),
+            matches_payload: spec.manifests.as_ref().is_some_and(|manifests| manifests.hash == self.objects),
+            inherits_previous: spec.inherited.is_some() && !self.has_outdated_previous(spec),
             ..WorkloadObservation::default()
         };
         RolloutAssignmentStatus {

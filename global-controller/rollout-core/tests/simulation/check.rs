@@ -28,6 +28,7 @@ impl Simulation {
         findings.extend(lint_approvals(&self.state, &decision.state, &self.inputs()));
         assert!(findings.is_empty(), "{findings:#?} after {:#?}", self.render(&decision.commands));
         self.check_gates(decision);
+        self.check_outcome(decision);
         self.check_idempotence(decision);
         self.check_status(decision);
     }
@@ -47,6 +48,7 @@ impl Simulation {
                 Command::Assign { member, .. } | Command::Forget { member } => Some(member),
                 Command::Claim { .. }
                 | Command::Release { .. }
+                | Command::SetRetained { .. }
                 | Command::DeleteUpload { .. }
                 | Command::AcceptHub
                 | Command::EmitEvent { .. }
@@ -137,13 +139,58 @@ impl Simulation {
         }
     }
 
+    /// Checks the end of a run against what the members really run. A member that counts as healthy in a successful
+    /// run has the revision, and one that counts as rolled back does not.
+    fn check_outcome(&self, decision: &Decision) {
+        let state = &decision.state;
+        let had_ended =
+            |run: &Run| self.state.run().is_none_or(|before| before.number == run.number && before.is_finished());
+        let is_decided =
+            |run: &&Run| !had_ended(run) && !run.failure.reverted && !is_recovering(&self.state, &self.inputs());
+        let Some(run) = state.run().filter(is_decided) else { return };
+        // No report can cover a change that someone makes right after it.
+        for (name, agent) in self.agents.iter().filter(|(_, agent)| !agent.is_changed_by_hand()) {
+            let Some(member) = self.members.get(name) else { continue };
+            let (content, runs_revision) = if let Some(manifests) = run.payload.manifests() {
+                let overrides = run.payload.overrides_for(name, &member.labels);
+                let hash = crds::AssignedManifests::of(manifests, &run.payload.overrides, overrides).hash;
+                (hash.clone(), agent.objects == hash)
+            } else if run.payload.workload().is_some() {
+                let images = run.payload.images_for(name, &member.labels);
+                let is_live = |(container, image)| {
+                    agent.live_images.as_ref().is_some_and(|live| live.get(container) == Some(image))
+                };
+                (crds::images_hash(&images), images.iter().all(is_live))
+            } else {
+                continue;
+            };
+            // Overrides are resolved when a member is assigned, and its labels may have changed since.
+            let is_relabeled = !run.payload.overrides.is_empty()
+                && self
+                    .assignments
+                    .get(name)
+                    .is_some_and(|assigned| assigned.spec.content_hash().as_ref() != Some(&content));
+            match (&run.stage, state.stage_of(name)) {
+                (Stage::Succeeded, MemberStage::Healthy { .. }) => {
+                    assert!(runs_revision || is_relabeled, "the run succeeded, but {name} does not run its revision");
+                }
+                (Stage::RolledBack, MemberStage::RolledBack { .. }) => {
+                    let is_accepted = state.members[name].accepted_hash == Some(content);
+                    assert!(!runs_revision || is_accepted, "{name} is rolled back, but runs the rejected revision");
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// Checks the outgoing alerts: no duplicates, a rollback alert exactly during a rollback, and stable start times.
     fn check_raised_alerts(&self, decision: &Decision) {
         let (before, after) = (&self.state.header.alerts.0, &decision.state.header.alerts.0);
         let facts: BTreeSet<_> = after.iter().map(|raised| &raised.key).collect();
         assert_eq!(facts.len(), after.len(), "duplicate alert: {after:#?}");
         assert!(after.len() <= 24, "{} alerts", after.len());
-        let stage = decision.state.run().map(|run| &run.stage);
+        // A revert is not a failure, so its rollback raises no alert.
+        let stage = decision.state.run().filter(|run| !run.failure.reverted).map(|run| &run.stage);
         let firing = after.iter().any(|item| item.key.kind == AlertKind::RollingBack && item.until.is_none());
         let ended = decision.has_more && stage != Some(&Stage::RollingBack);
         assert!(

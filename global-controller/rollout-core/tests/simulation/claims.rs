@@ -81,6 +81,9 @@ impl Simulation {
                     let ours = before.is_some_and(|claim| claim.uid == decision.state.header.uid);
                     assert!(ours, "released another rollout's claim on {member}");
                 }
+                Command::SetRetained { uid, member, state } => {
+                    claims.retained.set(uid, member, state.as_deref().cloned());
+                }
                 Command::Assign { .. }
                 | Command::DeleteUpload { .. }
                 | Command::AcceptHub

@@ -120,7 +120,30 @@ impl Simulation {
         lines
     }
 
+    /// Stubs the result of every query in a member's preflight from now on.
+    pub fn stub_preflight(&mut self, member: &str, result: PrometheusResult) {
+        self.stub_metric("_preflight", Some(member), vec![result]);
+    }
+
+    /// Runs the preflights that are due, and returns whether there were any.
+    pub fn run_preflights(&mut self) -> bool {
+        let due = self.due_measurements().requests;
+        let samples: Vec<_> =
+            due.iter().filter(|one| one.is_preflight()).flat_map(|one| self.take_samples(one)).collect();
+        let has_run = !samples.is_empty();
+        self.samples.extend(samples);
+        has_run
+    }
+
     fn take_samples(&self, measurement: &MeasurementRequest) -> Vec<(SampleKey, Sample)> {
+        if measurement.is_preflight() {
+            let result = self.stubbed_results.get(&measurement.key).cloned().unwrap_or_else(|| single_value(1.0));
+            let results: Vec<_> = result.into_iter().cycle().take(measurement.queries.len()).collect();
+            return measurement.record_results(&self.samples, &results);
+        }
+        if let Some(reason) = &measurement.range_violation {
+            return measurement.record_measurement(&self.samples, &rollout_core::Measurement::inconclusive(reason));
+        }
         let passing = || if measurement.queries.len() == 2 { of_thousand(1000.0) } else { single_value(0.1) };
         let from_traffic = || {
             measurement
@@ -130,9 +153,7 @@ impl Simulation {
                 .collect::<Option<Vec<_>>>()
         };
         let stub_key = SampleKey { background: false, ..measurement.key.clone() };
-        let mut results = self.stubbed_results.get(&stub_key).cloned().or_else(from_traffic).unwrap_or_else(passing);
-        // A gate preflight queries only the total.
-        results.drain(..results.len().saturating_sub(measurement.queries.len()));
+        let results = self.stubbed_results.get(&stub_key).cloned().or_else(from_traffic).unwrap_or_else(passing);
         measurement.record_results(&self.samples, &results)
     }
 

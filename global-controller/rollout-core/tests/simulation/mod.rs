@@ -160,14 +160,50 @@ impl Simulation {
         }
     }
 
+    /// Deletes the rollout and creates it again with a new UID. No agent acts in between, except to finish a rollback.
+    /// Returns false and changes nothing if the deleted rollout would keep a claim.
+    pub fn recreate(&mut self) -> bool {
+        let mut next = self.clone();
+        next.deleted = true;
+        if next.state.run().is_some_and(|run| run.stage == rollout_core::Stage::RollingBack) {
+            next.run_to_completion();
+        }
+        for _ in 0..MAX_DECISIONS_TO_SETTLE {
+            next.decide();
+            if next.state.header.finalizer_released && !next.more {
+                break;
+            }
+        }
+        if !next.state.header.finalizer_released || !next.claimed_members().is_empty() {
+            return false;
+        }
+        next.spec.recreations += 1;
+        next.edit(|spec| spec.generation = 0);
+        *self = Self {
+            deleted: false,
+            state: RolloutState::new("checkout", &next.spec.uid()),
+            status: ClusterScopeRolloutStatus::default(),
+            assignments: Map::new(),
+            reports: Map::new(),
+            samples: Samples::new(),
+            actions: Vec::new(),
+            replays: replay::ReplayChecker::default(),
+            ..next
+        };
+        true
+    }
+
     pub fn add_member(&mut self, member: &str, env: &str) {
         let labels = BTreeMap::from([("env".to_owned(), env.to_owned())]);
         let facts = MemberInfo {
+            binding: crds::Binding::default(),
+            mismatch: None,
             labels,
             reachable: Reachability::Reachable,
             cordoned: false,
             uploaded: true,
             api_level: crds::AGENT_API_LEVEL,
+            problem: None,
         };
         self.members.insert(member.to_owned(), facts);
         self.agents.entry(member.to_owned()).or_default();
@@ -306,6 +342,7 @@ impl Simulation {
                 Command::AcceptHub => self.hub.accept(),
                 Command::Claim { .. }
                 | Command::Release { .. }
+                | Command::SetRetained { .. }
                 | Command::EmitEvent { .. }
                 | Command::ReleaseFinalizer => {}
             }
@@ -321,7 +358,9 @@ impl Simulation {
             let unchanged = decision.state == self.state;
             lines.extend(self.render(&decision.commands));
             self.commit(decision);
-            let progressed = self.reconcile_agents() || (unchanged && self.auto_approve && self.approve_if_waiting());
+            let progressed = self.reconcile_agents()
+                || self.run_preflights()
+                || (unchanged && self.auto_approve && self.approve_if_waiting());
             if unchanged && !progressed {
                 return lines;
             }
@@ -331,13 +370,16 @@ impl Simulation {
 
     /// Settles repeatedly, advancing time whenever idle, until there is nothing left to wait for.
     pub fn run_to_completion(&mut self) -> Vec<String> {
-        let mut lines = Vec::new();
+        let (mut lines, mut idle_preflights) = (Vec::new(), 0);
         for _ in 0..MAX_DECISIONS_TO_SETTLE {
             lines.extend(self.settle());
             let next = self.wake_at.into_iter().chain(self.due_measurements().next_at).min();
-            let Some(at) = next else { return lines };
+            // A failed preflight is repeated forever.
+            let Some(at) = next.filter(|_| self.wake_at.is_some() || idle_preflights < 3) else { return lines };
             self.now = self.now.max(at);
-            self.measure();
+            let measured = self.measure();
+            let only_preflights = measured.iter().all(|line| line.starts_with("_preflight")) && !measured.is_empty();
+            idle_preflights = if only_preflights { idle_preflights + 1 } else { 0 };
         }
         panic!("not finished after {MAX_DECISIONS_TO_SETTLE} waits, waiting for {:?}", self.waiting_on());
     }

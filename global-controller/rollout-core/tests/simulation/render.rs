@@ -37,6 +37,10 @@ pub fn format_command(command: &Command) -> String {
             format!("{intent} {member}: run {} {content}{over}{previous}{reported}", rollout.run)
         }
         Command::Forget { member } => format!("Forget {member}"),
+        Command::SetRetained { member, state: Some(state), .. } => {
+            format!("Retain {member}: previous {}", previous_text(&state.previous))
+        }
+        Command::SetRetained { member, .. } => format!("Inherit {member}"),
         Command::AcceptHub => "AcceptHub".to_owned(),
         Command::DeleteUpload { member } => format!("DeleteUpload {member}"),
         Command::Claim { member, target, .. } => format!("Claim {member}: {target}"),

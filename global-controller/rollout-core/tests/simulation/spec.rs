@@ -38,6 +38,7 @@ pub struct Spec {
     /// The field `maxUnreachable` as YAML, for example `"20%"` with its quotes, or `3`.
     pub max_unreachable: Option<String>,
     pub min_ready_seconds: Option<i64>,
+    pub grace_period_seconds: Option<i64>,
     /// The field `rollback` as YAML, for example `{mode: Manual}`.
     pub rollback: Option<String>,
     /// The field `analysis` as YAML, for example `{interval: 10}`.
@@ -46,6 +47,8 @@ pub struct Spec {
     pub enforce: bool,
     pub history_limit: Option<i64>,
     pub generation: i64,
+    /// How often the rollout has been deleted and created again. It is part of the UID.
+    pub recreations: u32,
 }
 
 impl Spec {
@@ -72,6 +75,10 @@ impl Spec {
         self
     }
 
+    pub fn uid(&self) -> String {
+        format!("11e8-{:x}", 0xb0a7 + self.recreations)
+    }
+
     pub fn validate(&self) -> Result<Rollout, Vec<Problem>> {
         validate(&crds::yaml::from_str::<ClusterScopeRollout>(&self.yaml()).expect("the fixture parses as a rollout"))
     }
@@ -85,12 +92,15 @@ impl Spec {
         let mut text = format!(
             "apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout
-metadata: {{name: checkout, uid: 11e8-b0a7, generation: {}, creationTimestamp: '2025-12-31T23:59:00Z'}}
+metadata: {{name: checkout, uid: {}, generation: {}, creationTimestamp: '2025-12-31T23:59:00Z'}}
 spec:
   targetClusters: {:?}
   paused: {}
 ",
-            self.generation, self.targets, self.paused
+            self.uid(),
+            self.generation,
+            self.targets,
+            self.paused
         );
         let mut line = |name: &str, value: Option<String>| {
             if let Some(value) = value {
@@ -119,6 +129,7 @@ spec:
         line("    failureTolerance", self.tolerance.clone());
         line("    maxUnreachable", self.max_unreachable.clone());
         line("    minReadySeconds", self.min_ready_seconds.map(|seconds| seconds.to_string()));
+        line("    unhealthyGracePeriodSeconds", self.grace_period_seconds.map(|seconds| seconds.to_string()));
         line("    canary", Some(String::new()));
         line("      steps", Some(self.steps.clone()));
         line("      soakSeconds", self.soak_seconds.map(|seconds| seconds.to_string()));

@@ -4,7 +4,7 @@
 //! sufficient: it parses the whole object before reading the metadata and fails on deeply nested objects.
 //!
 //! No part of an object is parsed before its size is checked, both as text and as a tree. `managedFields` and all
-//! annotations except the enrollment annotation are never parsed.
+//! annotations except those for enrollment and binding are never parsed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -109,6 +109,20 @@ struct Metadata<'a> {
 struct Annotations<'a> {
     #[serde(borrow, rename = "rollout.example.com/enrolled-at")]
     enrolled_at: Option<&'a RawValue>,
+    #[serde(borrow, rename = "rollout.example.com/binding")]
+    binding: Option<&'a RawValue>,
+}
+
+impl Annotations<'_> {
+    /// Returns the annotations that are within their size limit, or `None` if there are none.
+    fn parse(self) -> Option<std::collections::BTreeMap<String, String>> {
+        let parse = |(key, value): (&str, _)| {
+            Some((key.to_owned(), serde_json::from_str(within(value, MAX_ANNOTATION_SIZE)?).ok()?))
+        };
+        let all = [(ENROLLMENT_ANNOTATION, self.enrolled_at), (crds::BINDING_ANNOTATION, self.binding)];
+        let parsed: std::collections::BTreeMap<_, _> = all.into_iter().filter_map(parse).collect();
+        (!parsed.is_empty()).then_some(parsed)
+    }
 }
 
 /// The fields of a rollout's spec that can be large.
@@ -131,10 +145,8 @@ impl RawObject {
         let finalizers = metadata.finalizers.map(Finalizers::from_json).transpose()?.unwrap_or_default();
         let labels_limit = FieldLimit { field: "metadata.labels", size: MAX_METADATA_SIZE, fix: "remove labels" };
         let labels_problem = metadata.labels.and_then(|labels| labels_limit.check(JsonSize::of(labels.get())));
-        let enrolled_at = within(metadata.annotations.and_then(|all| all.enrolled_at), MAX_ANNOTATION_SIZE);
-        let enrolled_at = enrolled_at.and_then(|json| serde_json::from_str::<String>(json).ok());
         let metadata = ObjectMeta {
-            annotations: enrolled_at.map(|value| [(ENROLLMENT_ANNOTATION.to_owned(), value)].into()),
+            annotations: metadata.annotations.and_then(Annotations::parse),
             name: Some(metadata.name),
             uid: Some(metadata.uid),
             resource_version: Some(metadata.resource_version),

@@ -12,7 +12,7 @@ use crds::{
     short_sha256, spec_hash,
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
-use rollout_core::{DesiredState, Problem, ProblemScope, Rollout, SpecHash, Target, validate};
+use rollout_core::{Analysis, DesiredState, GateSettings, Problem, ProblemScope, Rollout, SpecHash, Target, validate};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
 
@@ -33,6 +33,8 @@ pub(crate) struct HubRollout {
 #[derive(Debug)]
 struct CachedSpec {
     desired: DesiredState,
+    /// Replaces `desired` while the queries must be PromQL, which depends on the configuration. `None` if they are.
+    invalid_promql: Option<DesiredState>,
     hash: SpecHash,
     /// The objects that the spec changes, or `None` if their names are unreadable.
     objects: Option<Vec<ObjectRef>>,
@@ -61,7 +63,8 @@ impl HubRollout {
         let manifests = desired.rollout().and_then(|_| to_raw_value(&spec.manifests).ok());
         let content = manifests.map_or(SpecContent::Dropped, SpecContent::Manifests);
         let (hash, objects) = (parsed_hash(&spec), Some(spec.objects()));
-        let spec = Arc::new(CachedSpec { desired, hash, objects, raw_hash: String::new(), content });
+        let invalid_promql = invalid_promql(&desired);
+        let spec = Arc::new(CachedSpec { desired, invalid_promql, hash, objects, raw_hash: String::new(), content });
         let names = metadata.finalizers.as_deref().unwrap_or_default();
         let finalizers = Finalizers { count: names.len(), own_index: names.iter().position(|name| name == FINALIZER) };
         Self { object: metadata.into_response_partial(), status, finalizers, spec }
@@ -171,6 +174,12 @@ impl HubRollout {
         &self.spec.desired
     }
 
+    /// Like [`Self::desired`], but invalid if a query must be PromQL under these `settings` and is not.
+    pub fn desired_with(&self, settings: &GateSettings) -> &DesiredState {
+        let is_promql = || analysis_of(self.desired()).is_some_and(|analysis| settings.is_promql(analysis));
+        self.spec.invalid_promql.as_ref().filter(|_| is_promql()).unwrap_or(self.desired())
+    }
+
     /// Returns the manifests as a JSON list, if the spec is valid and has the `expected` manifests.
     pub fn manifests(&self, expected: &Manifests) -> Option<&RawValue> {
         let SpecContent::Manifests(json) = &self.spec.content else { return None };
@@ -208,6 +217,7 @@ impl CachedSpec {
         let release = concat!(env!("CARGO_PKG_VERSION"), ", unread").to_owned();
         Self {
             desired: desired(metadata, || Err(vec![problem])),
+            invalid_promql: None,
             hash: SpecHash { release, hash: raw_hash.clone() },
             objects: ClusterScopeRolloutSpec::objects_in_json(json),
             raw_hash,
@@ -256,9 +266,25 @@ fn desired(metadata: &ObjectMeta, validate_spec: impl FnOnce() -> Result<Rollout
     }
 }
 
+fn analysis_of(desired: &DesiredState) -> Option<&Analysis> {
+    desired.rollout()?.analysis.as_ref()
+}
+
+fn invalid_promql(desired: &DesiredState) -> Option<DesiredState> {
+    let problems = promql::validate_queries(analysis_of(desired)?);
+    (!problems.is_empty())
+        .then(|| DesiredState::Invalid { problems: problems.into(), generation: desired.generation() })
+}
+
+fn address_problem(rollout: &Rollout) -> Option<Problem> {
+    let value = rollout.analysis.as_ref()?.address.as_ref()?.to_string();
+    let message = prometheus_query::Address::parse(&value, false).err()?.to_string();
+    Some(Problem { field: "spec.analysis.prometheus.address".to_owned(), value, message, scope: ProblemScope::Field })
+}
+
 fn validate_rollout(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     let rollout = validate(object)?;
-    let mut problems = promql::validate_queries(&rollout);
+    let mut problems = Vec::from_iter(address_problem(&rollout));
     problems.extend(cel_health::validate(&object.spec.health_check_exprs).into_iter().map(|error| Problem {
         field: format!("spec.healthCheckExprs{}", error.field),
         value: error.value,

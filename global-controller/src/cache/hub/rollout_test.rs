@@ -53,8 +53,11 @@ fn query_that_panics_parser_is_reported() {
         },
     });
     let rollout = HubRollout::new(serde_json::from_value(object).unwrap());
-    let DesiredState::Invalid { problems, .. } = rollout.desired() else { panic!("{:?}", rollout.desired()) };
+    let mut settings = GateSettings { sources: vec!["central".to_owned()], ..GateSettings::default() };
+    let DesiredState::Invalid { problems, .. } = rollout.desired_with(&settings) else { panic!("{rollout:?}") };
     assert_eq!(problems[0].field, "spec.analysis.metrics[0].query");
+    settings.query_languages.insert("central".to_owned(), crds::QueryLanguage::MetricsQl);
+    assert!(rollout.desired_with(&settings).rollout().is_some(), "the source decides about another dialect");
 }
 
 /// Reads and validates a rollout with this manifest.

@@ -18,6 +18,7 @@ fn delete(key: String) -> KeyChange {
 
 fn spec(uid: &str) -> RolloutAssignmentSpec {
     RolloutAssignmentSpec {
+        binding: crds::Binding::default(),
         member: "m".to_owned(),
         rollout: AssignedRollout { name: "r".to_owned(), uid: uid.to_owned(), run: 1 },
         revision: Revision("0".to_owned()),
@@ -33,6 +34,8 @@ fn spec(uid: &str) -> RolloutAssignmentSpec {
         on_behalf_of: None,
         expected_hash: None,
         previous: None,
+        inherited: None,
+        retain_snapshot: false,
         deadline_seconds: 600,
         on_deadline: OnDeadline::Hold,
         on_drift: OnDrift::Repair,

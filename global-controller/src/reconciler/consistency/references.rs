@@ -90,6 +90,8 @@ impl StoreIndex {
             Key::Hub => drop(decode::<HubRecord>(value)?),
             Key::UploadComplete { .. } => drop(decode::<i64>(value)?),
             Key::Enrollment { .. } => drop(decode::<EnrollmentRecord>(value)?),
+            Key::Binding { .. } => drop(decode::<crate::common::records::BindingRecord>(value)?),
+            Key::Sighting { .. } => drop(decode::<crate::common::records::Sighting>(value)?),
             Key::Ahead { .. } => drop(decode::<AheadRecord>(value)?),
             Key::UploadedAssignment { .. } => drop(decode::<RolloutAssignment>(value)?),
             Key::Header { uid } => {
@@ -125,6 +127,7 @@ impl StoreIndex {
             Key::Info { .. } => {
                 decode::<crds::AgentInfo>(value)?;
             }
+            Key::Problem { .. } => drop(decode::<crds::AgentProblem>(value)?),
             Key::Reachability { .. } => {
                 decode::<ReachabilityRecord>(value)?;
             }
@@ -133,6 +136,7 @@ impl StoreIndex {
                 decode::<Sample>(value)?;
                 self.uids_with_samples.insert(uid.to_owned());
             }
+            Key::Retained { .. } => drop(decode::<rollout_core::RetainedState>(value)?),
             Key::Alert { .. } => drop(decode::<ReceivedAlert>(value)?),
             Key::Decision { uid, number } => {
                 decode::<DecisionRecord>(value)?;

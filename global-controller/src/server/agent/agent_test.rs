@@ -188,3 +188,31 @@ async fn member_query_is_routed_to_the_replica_that_last_saw_the_member() {
     assert_eq!(response["memberQueries"].as_object().unwrap().keys().collect::<Vec<_>>(), ["m2"]);
     replica.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_53_only_the_bound_cluster_is_served_or_believed() {
+    let binding = crds::Binding { serial: 7, cluster_id: "x".to_owned() };
+    let record = crate::common::records::BindingRecord { binding, ..Default::default() };
+    let replica = TestReplica::with_records(vec![put(keys::binding("m1"), &record).unwrap()]).await;
+    let routes = replica.routes(Role::Member, "m1");
+    let upload =
+        json!({"member": "m1", "highestFence": {"epoch": 0, "generation": 0}, "assignments": [], "complete": true});
+    for (presented, status) in [("", 412), ("7/", 412), ("7/y", 412), ("6/x", 412), ("7/x", 204)] {
+        for request in
+            [TestRequest::post("/v1/register", &registration("m1", 1)), TestRequest::post("/v1/uploads", &upload)]
+        {
+            assert_eq!(
+                request.header(crds::BINDING_HEADER, presented).send(&routes).await.status,
+                status,
+                "{presented}"
+            );
+        }
+    }
+    assert_eq!(TestRequest::get("/v1/assignments").send(&routes).await.status, 412);
+    // The original keeps working, and does not hide the copy of its certificate.
+    for (id, status, seen) in [("", 412, ""), ("x", 200, "x"), ("y", 412, "y"), ("x", 200, "y")] {
+        assert_eq!(replica.post_as("m1", "/v1/bind", &json!({"member": "m1", "clusterID": id})).await, status, "{id}");
+        replica.catch_up().await;
+        assert_eq!(replica.stored_value(&keys::sighting("m1")).await.unwrap()["clusterID"], seen);
+    }
+}

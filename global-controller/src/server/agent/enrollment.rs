@@ -14,15 +14,17 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use axum::routing::post;
 use axum::{Extension, Json, Router, middleware};
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use crds::{
-    ENROLLMENT_AUDIENCE, ENROLLMENT_NAMESPACE, EnrollRequest, IssuedCertificate, MemberCluster, REMOTE_AGENT_NAMESPACE,
-    REMOTE_AGENT_SERVICE_ACCOUNT, RenewRequest, is_dns_label, is_dns_part, member_audience, short_sha256,
+    AgentProblem, ENROLLMENT_AUDIENCE, ENROLLMENT_NAMESPACE, EnrollRequest, IssuedCertificate, MemberCluster,
+    ProblemReason, ProblemReport, REMOTE_AGENT_NAMESPACE, REMOTE_AGENT_SERVICE_ACCOUNT, RenewRequest, is_dns_label,
+    is_dns_part, member_audience, short_sha256,
 };
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
 use k8s_openapi::api::core::v1::ServiceAccount;
@@ -32,8 +34,9 @@ use mtls::{Csr, Peer, Role, buffer_body};
 use store::{Store, TxnOutcome};
 use tokio::time::timeout;
 
+use super::problems::ProblemStore;
 use crate::cache::SharedHub;
-use crate::cache::enrollment::{MemberOnHub, bind, current_record};
+use crate::cache::enrollment::{MemberOnHub, bind, current_record, ineligibility};
 use crate::common::clock;
 use crate::common::keys;
 use crate::common::logging::with_causes;
@@ -69,6 +72,7 @@ struct EnrollmentService {
     store: Store,
     issuer: Arc<Issuer>,
     kube_client: Client,
+    problems: ProblemStore,
 }
 
 /// Returns the routes for clients that have no certificate yet.
@@ -77,12 +81,14 @@ pub(crate) fn enrollment_routes(
     store: Store,
     issuer: Arc<Issuer>,
     kube_client: Client,
+    problems: ProblemStore,
 ) -> Router {
     let reviews = Arc::new(ReviewQueue::new(MAX_CONCURRENT_ENROLLMENTS));
-    let service = EnrollmentService { hub_cache, store, issuer, kube_client };
+    let service = EnrollmentService { hub_cache, store, issuer, kube_client, problems };
     Router::new()
         .route("/v1/enroll", post(enroll))
         .route("/v1/enroll-remote-agent", post(enroll_remote_agent))
+        .route("/v1/enroll-problem", post(report_problem))
         .route_layer(middleware::from_fn_with_state(reviews, wait_for_review_permit))
         .layer(middleware::from_fn(buffer_body))
         .with_state(service)
@@ -126,6 +132,44 @@ async fn enroll_remote_agent(
 ) -> Result<Json<IssuedCertificate>, ApiError> {
     let (token, request) = parse_enrollment(&body)?;
     service.enroll_remote_agent(&token, &request).await
+}
+
+/// Stores why an agent has no valid certificate.
+///
+/// A valid token vouches for the agent's own message. Any other token only gets a fixed message stored, and only if it
+/// contains the UID of the `MemberCluster`, which a stranger does not know.
+async fn report_problem(State(service): State<EnrollmentService>, body: Bytes) -> Result<StatusCode, ApiError> {
+    let Ok(ProblemReport { problem: Some(problem), token: Some(token), .. }) = serde_json::from_slice(&body) else {
+        return Err(ApiError::Invalid("the request must have a problem and a token".to_owned()));
+    };
+    let (member, problem) = match service.token_account(&token).await {
+        Ok(account) => (account.name, problem),
+        Err(ApiError::Unauthorized(_)) => {
+            let Some(member) = claimed_member(&service.hub_cache, &token) else { return Ok(StatusCode::NO_CONTENT) };
+            let message = format!(
+                "the agent has no valid certificate, and its enrollment token has expired or was already used. To create a new token, run: kubectl clusterrollout enroll {member}"
+            );
+            (member, AgentProblem::new(ProblemReason::EnrollmentFailed, &message))
+        }
+        Err(error) => return Err(error),
+    };
+    if service.hub_cache.read().member(&member).is_some_and(|object| ineligibility(object).is_none()) {
+        service.problems.record(&member, Some(problem), true).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Returns the member that a token names, if the token also has the member's UID. The signature is not checked.
+fn claimed_member(hub_cache: &SharedHub, token: &str) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Claims {
+        sub: String,
+        aud: Vec<String>,
+    }
+    let Claims { sub, aud } = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
+    let member = sub.strip_prefix(&account_prefix())?;
+    let audience = member_audience(hub_cache.read().member(member)?.metadata.uid.as_deref()?);
+    aud.contains(&audience).then(|| member.to_owned())
 }
 
 fn parse_enrollment(body: &[u8]) -> Result<(String, Csr), ApiError> {

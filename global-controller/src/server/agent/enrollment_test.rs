@@ -15,6 +15,7 @@ use crate::common::records::{EnrollmentRecord, put};
 use crate::config::IssuerConfig;
 use crate::config::Lifetimes;
 use crate::pki::Issuer;
+use crate::server::agent::problems::ProblemStore;
 use crate::server::auth::member::check_certificate;
 use crate::testing::hub::FakeHub;
 use crate::testing::objects::set;
@@ -56,8 +57,13 @@ impl Fixture {
 
     async fn with_hub(hub: FakeHub) -> Self {
         let replica = TestReplica::with_records(Vec::new()).await;
-        let routes =
-            enrollment_routes(Arc::clone(&replica.caches.hub), replica.store.clone(), issuer().await, hub.client());
+        let routes = enrollment_routes(
+            Arc::clone(&replica.caches.hub),
+            replica.store.clone(),
+            issuer().await,
+            hub.client(),
+            ProblemStore::new(&replica.context),
+        );
         Self { replica, hub, routes }
     }
 
@@ -316,5 +322,30 @@ async fn only_members_renew_and_renewal_keeps_name_and_enrollment_time() {
     assert_eq!(renew(&member, "m2").await.status, 403);
     for role in [Role::RemoteAgent, Role::Replica] {
         renew(&Peer::new(role, "m1"), "m1").await.assert_contains(403, "is not a member cluster");
+    }
+}
+
+#[tokio::test]
+async fn only_a_valid_token_gets_its_own_text_stored_as_a_problem() {
+    let Fixture { replica, routes, .. } = Fixture::with_hub(FakeHub::scripted(|_, body| {
+        let user = json!({"username": "system:serviceaccount:rollout-enrollment:m1", "uid": "a"});
+        Ok(set(body.clone(), "status", json!({"authenticated": body["spec"]["token"] == "valid", "user": user})))
+    }))
+    .await;
+    let mut member = crds::MemberCluster::new("m1", crds::MemberClusterSpec::default());
+    member.metadata.uid = Some("uid-1".to_owned());
+    replica.caches.hub.update(|hub| hub.put(member));
+    let expired = |uid: &str| {
+        let claims = json!({"sub": "system:serviceaccount:rollout-enrollment:m1", "aud": [crds::member_audience(uid)]});
+        format!("a.{}.c", base64::Engine::encode(&super::URL_SAFE_NO_PAD, claims.to_string()))
+    };
+    for (token, expected) in
+        [(expired("guessed"), None), (expired("uid-1"), Some("has expired")), ("valid".to_owned(), Some("own text"))]
+    {
+        let body = json!({"member": "m2", "token": token, "problem": {"reason": "New", "message": "own\ntext"}});
+        TestRequest::post("/v1/enroll-problem", &body).send(&routes).await.assert_contains(204, "");
+        let stored = replica.stored_value(&keys::problem("m1")).await;
+        assert_eq!(stored.is_some(), expected.is_some(), "{stored:?}");
+        assert!(stored.unwrap_or_default().to_string().contains(expected.unwrap_or_default()));
     }
 }

@@ -14,8 +14,12 @@ const EVICTION_THRESHOLD: usize = 20_000;
 pub(crate) enum WriteKind {
     /// The member registered with changed agent info.
     Register,
+    /// An agent of the member reached a different cluster than before.
+    Sighting,
     /// The member reported on an assignment or uploaded one that it holds.
     Report,
+    /// The error that blocks the member changed.
+    Problem,
 }
 
 impl WriteKind {
@@ -23,6 +27,10 @@ impl WriteKind {
     fn rate(self) -> (Duration, u32) {
         match self {
             Self::Register => (Duration::from_secs(10), 6),
+            // Each change makes the leader examine all rollouts.
+            Self::Problem => (Duration::from_secs(30), 6),
+            // A refused agent renews its sighting every 10s.
+            Self::Sighting => (Duration::from_secs(5), 12),
             // Allows a burst of reports from a thousand rollouts, as happens after store loss.
             Self::Report => (Duration::from_millis(50), 4_000),
         }

@@ -117,6 +117,7 @@ pub(crate) fn validate(assignment: &RolloutAssignment) -> Result<(), ApiError> {
             workload.namespace.len() <= MAX_NAME_BYTES && workload.name.len() <= MAX_WORKLOAD_BYTES
         })
         && spec.on_behalf_of.as_ref().is_none_or(|on_behalf_of| on_behalf_of.name.len() <= MAX_WORKLOAD_BYTES)
+        && crds::Binding::is_valid_id(&spec.binding.cluster_id)
         && spec.manifests.as_ref().is_none_or(manifests_within_limits)
         && [&spec.rollout.uid, &spec.revision.0].iter().all(|value| value.len() <= reports::MAX_HASH_BYTES)
         && spec.expected_hash.as_ref().is_none_or(|hash| hash.len() <= reports::MAX_HASH_BYTES)

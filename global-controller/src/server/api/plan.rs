@@ -1,4 +1,4 @@
-//! `POST /api/v1/plan`: previews a rollout and optionally back-tests its gates. The rollout need not exist on the hub,
+//! `POST /api/v1/plan`: previews a rollout, runs its preflight and optionally back-tests its gates. The rollout need not exist on the hub,
 //! and nothing is modified.
 
 use std::collections::BTreeSet;
@@ -15,19 +15,22 @@ use axum::{Extension, Json};
 use crds::{BackTest, ClusterScopeRollout, MemberCluster, PlanRequest, PlanResponse, Scopes};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
-use rollout_core::{DesiredState, FieldLimit, GateBacktest, JsonSize, gate_backtests, preview};
+use rollout_core::{
+    DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget, Samples, gate_backtests, preview,
+};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::analysis::Sources;
 use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
+use crate::analysis::{Measurer, run_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
 use crate::cache::hub::raw_object::check_spec_size;
 use crate::common::clock;
 use crate::common::fair_pool::FairPool;
+use crate::context::Context;
 use crate::server::ErrorResponse;
 use crate::server::auth::login::auth_error_response;
 use crate::server::guard::is_local;
@@ -44,6 +47,10 @@ const REQUEST_LIMIT: FieldLimit<'static> = FieldLimit {
 const BACK_TEST_SECONDS: std::ops::RangeInclusive<i64> = 60..=30 * 24 * 60 * 60;
 /// Timeout of a back-test.
 const BACK_TEST_TIMEOUT: Duration = Duration::from_mins(2);
+/// Maximum number of concurrent preflights, which query servers that gates depend on.
+const MAX_PREFLIGHTS: usize = 2;
+/// Timeout of a preflight, including the wait for its turn. It is longer than the timeout of one query.
+const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The error message for a back-test from a remote client. A back-test runs arbitrary queries with the controller's
 /// credentials, so it is limited to users who have permission to port-forward.
@@ -51,12 +58,33 @@ const LOCALHOST_ONLY: &str = "back-tests are only served on localhost. Connect w
 
 #[derive(Clone)]
 struct Planner {
-    caches: Arc<Caches>,
-    sources: Arc<Sources>,
+    replica_id: String,
+    measurer: Arc<Measurer>,
+    preflight_permits: Arc<Semaphore>,
     /// Allows one back-test at a time, because each can send thousands of queries to servers that gates depend on.
     back_test_permit: Arc<Semaphore>,
     /// Parses and validates requests. Separate from the pool that validates the hub's rollouts, which must not wait.
     pool: Arc<FairPool>,
+}
+
+impl Planner {
+    fn new(context: &Context) -> Self {
+        Self {
+            replica_id: context.id.clone(),
+            measurer: context.measurer(),
+            preflight_permits: Arc::new(Semaphore::new(MAX_PREFLIGHTS)),
+            back_test_permit: Arc::new(Semaphore::new(1)),
+            pool: Arc::default(),
+        }
+    }
+}
+
+/// A plan, and the queries that complete it.
+struct Preview {
+    response: PlanResponse,
+    preflight: Option<PlanPreflight>,
+    /// The gates to back-test, by step.
+    gates: Vec<(usize, GateBacktest)>,
 }
 
 /// The path to the spec in a [`PlanRequest`].
@@ -73,9 +101,8 @@ struct RawRollout<'a> {
 }
 
 /// Returns the plan route.
-pub(super) fn route(caches: Arc<Caches>, sources: Arc<Sources>) -> MethodRouter<()> {
-    let planner = Planner { caches, sources, back_test_permit: Arc::new(Semaphore::new(1)), pool: Arc::default() };
-    post(post_plan).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)).with_state(planner)
+pub(super) fn route(context: &Context) -> MethodRouter<()> {
+    post(post_plan).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)).with_state(Planner::new(context))
 }
 
 async fn post_plan(
@@ -101,7 +128,7 @@ async fn build_plan(
     user_client: Option<&HubClient>,
     json: Box<RawValue>,
 ) -> Result<PlanResponse, ErrorResponse> {
-    let caches = Arc::clone(&planner.caches);
+    let caches = Arc::clone(&planner.measurer.caches);
     let plan = move || {
         let PlanRequest { rollout, members, back_test_seconds } = parse_request(json.get())?;
         let seconds = back_test_seconds.map(validate_window).transpose()?;
@@ -111,17 +138,59 @@ async fn build_plan(
         let scopes = Scopes::from_spec(&rollout.spec);
         Ok((preview_rollout(&caches, rollout, &members, seconds.is_some())?, scopes, seconds))
     };
-    let ((mut response, gates), scopes, seconds) = planner.pool.run(&[], plan).await?;
+    let (Preview { mut response, preflight, gates }, scopes, seconds) = planner.pool.run(&[], plan).await?;
+    if let Some(preflight) = preflight {
+        let results = run_preflight(planner, &preflight, is_local, (&scopes, user_client), &mut response.leader).await;
+        let samples = results.unwrap_or_else(|reason| {
+            response.warnings.push(format!("the queries were not checked: {reason}"));
+            Samples::new()
+        });
+        preflight.report(&samples, &mut response);
+    }
     if let Some(seconds) = seconds {
         for source in gates.iter().map(|(_, gate)| gate.source()).collect::<BTreeSet<_>>() {
-            authorize_source(&planner.caches, source, &scopes, user_client).await?;
+            authorize_source(&planner.measurer.caches, source, &scopes, user_client).await?;
         }
         response.back_test = Some(run_back_test(planner, gates, seconds).await?);
     }
     Ok(response)
 }
 
-/// Allows a back-test against a source that is restricted to namespaces only if the user could run the same rollout.
+/// Runs the queries of a preflight, or returns the reason why they did not run. Like a back-test, a preflight sends
+/// arbitrary queries with the controller's credentials. Sets `leader` if only that replica can run the queries.
+async fn run_preflight(
+    planner: &Planner,
+    preflight: &PlanPreflight,
+    is_local: bool,
+    (scopes, user_client): (&Scopes, Option<&HubClient>),
+    leader: &mut Option<String>,
+) -> Result<Samples, String> {
+    let (measurer, requests) = (&planner.measurer, preflight.requests());
+    match requests.first().map(|request| &request.target) {
+        None => return Ok(Samples::new()),
+        Some(_) if !is_local => return Err("the controller runs them only for a port-forward".to_owned()),
+        Some(QueryTarget::Source(source)) => {
+            authorize_source(&measurer.caches, source, scopes, user_client).await.map_err(|(_, reason)| reason)?;
+        }
+        Some(QueryTarget::Member(_)) => {
+            let current = measurer.store.leadership().borrow().leader.clone();
+            if current.as_ref() != Some(&planner.replica_id) {
+                *leader = current;
+                return Err("only the leader can query the agents, and this replica is not the leader".to_owned());
+            }
+        }
+    }
+    let run = async {
+        let _permit = planner.preflight_permits.acquire().await;
+        run_requests(measurer, &requests).await
+    };
+    let timed_out = |_| format!("timed out after {}s", PREFLIGHT_TIMEOUT.as_secs());
+    let results = timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)?;
+    let before = Samples::new();
+    Ok(requests.iter().zip(&results).flat_map(|(request, results)| request.record_results(&before, results)).collect())
+}
+
+/// Allows a preflight or back-test against a source that is restricted to namespaces only if the user could run the same rollout.
 /// The hub has not admitted the submitted rollout, so its namespaces prove nothing.
 async fn authorize_source(
     caches: &Caches,
@@ -136,10 +205,10 @@ async fn authorize_source(
     if !scopes.kinds.is_empty() || !scopes.namespaces.is_subset(&allowed) {
         return Err(denied(StatusCode::FORBIDDEN, &format!("a rollout that changes {scopes} cannot use it")));
     }
-    let hub = user_client.ok_or_else(|| denied(StatusCode::UNAUTHORIZED, "a back-test requires a login"))?;
+    let hub = user_client.ok_or_else(|| denied(StatusCode::UNAUTHORIZED, "querying it requires a login"))?;
     match hub.can_in_scopes("deploy", scopes).await {
         Ok(true) => Ok(()),
-        Ok(false) => Err(denied(StatusCode::FORBIDDEN, &format!("a back-test requires the deploy verb on {scopes}"))),
+        Ok(false) => Err(denied(StatusCode::FORBIDDEN, &format!("querying it requires the deploy verb on {scopes}"))),
         Err(error) => Err(auth_error_response(&error)),
     }
 }
@@ -169,7 +238,7 @@ fn preview_rollout(
     object: ClusterScopeRollout,
     extra_members: &[MemberCluster],
     with_back_test: bool,
-) -> Result<(PlanResponse, Vec<(usize, GateBacktest)>), ErrorResponse> {
+) -> Result<Preview, ErrorResponse> {
     if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
@@ -178,7 +247,7 @@ fn preview_rollout(
     members.extend(extra_members.iter().map(|member| (member.name_any(), caches.facts_of(member))));
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = HubRollout::new(object);
-    let rollout = match object.desired() {
+    let rollout = match object.desired_with(&caches.settings.get().gates) {
         DesiredState::Present { rollout } => rollout,
         DesiredState::Invalid { problems, .. } => {
             let lines: Vec<String> =
@@ -192,7 +261,8 @@ fn preview_rollout(
     let snapshot = caches.snapshot_with(&uid, Some(&object), &members);
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
     let gates = with_back_test.then(|| gate_backtests(rollout, &snapshot.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
-    Ok((response, gates.unwrap_or_default()))
+    let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
+    Ok(Preview { response, preflight, gates: gates.unwrap_or_default() })
 }
 
 async fn run_back_test(
@@ -202,7 +272,8 @@ async fn run_back_test(
 ) -> Result<BackTest, ErrorResponse> {
     let busy = || (StatusCode::TOO_MANY_REQUESTS, "another back-test is running; try again later".to_owned());
     let _permit = planner.back_test_permit.try_acquire().map_err(|_| busy())?;
-    let result = timeout(BACK_TEST_TIMEOUT, backtest::run(&planner.sources, gates, seconds, clock::now_millis())).await;
+    let result =
+        timeout(BACK_TEST_TIMEOUT, backtest::run(&planner.measurer.sources, gates, seconds, clock::now_millis())).await;
     result.map_err(|_| {
         let seconds = BACK_TEST_TIMEOUT.as_secs();
         (StatusCode::GATEWAY_TIMEOUT, format!("the back-test timed out after {seconds}s; use a shorter window"))

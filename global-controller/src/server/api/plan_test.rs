@@ -7,7 +7,6 @@ use axum::extract::ConnectInfo;
 use axum::{Extension, Router};
 use crds::{MemberCluster, MemberClusterSpec};
 use serde_json::{Value, json};
-use tokio::sync::Semaphore;
 
 use super::{Planner, build_plan, preview_rollout, route};
 use crate::config::Settings;
@@ -23,7 +22,7 @@ const LOCAL_CLIENT: (&str, &str) = ("127.0.0.1:5", "localhost");
 
 async fn post_plan(replica: &TestReplica, (address, host): (&str, &str), body: &Value) -> TestResponse {
     let client = ConnectInfo(address.parse::<SocketAddr>().unwrap());
-    let planner = route(Arc::clone(&replica.caches), Arc::clone(&replica.sources));
+    let planner = route(replica);
     let routes = Router::new().route("/", planner).layer(Extension(client));
     TestRequest::post("/", body).header("host", host).header("x-forwarded-for", "127.0.0.1").send(&routes).await
 }
@@ -87,8 +86,7 @@ async fn only_local_clients_can_run_a_back_test() {
 #[tokio::test(flavor = "multi_thread")]
 async fn running_back_test_blocks_other_back_tests_but_not_plans() {
     let replica = TestReplica::with_records(Vec::new()).await;
-    let (caches, sources) = (Arc::clone(&replica.caches), Arc::clone(&replica.sources));
-    let planner = Planner { caches, sources, back_test_permit: Arc::new(Semaphore::new(1)), pool: Arc::default() };
+    let planner = Planner::new(&replica);
     let error_status = async |body: Value| {
         build_plan(&planner, true, None, serde_json::from_value(body).unwrap())
             .await
@@ -111,8 +109,7 @@ async fn rule_46_back_test_of_a_restricted_source_requires_deploy_in_its_namespa
     gates.namespaces.insert("payments".to_owned(), ["pay".to_owned()].into());
     replica.set_settings(settings);
     let (_, config) = FakeUsers::serve(&[("ada", "deploy namespaces pay"), ("eve", "deploy namespaces shop")]).await;
-    let (caches, sources) = (Arc::clone(&replica.caches), Arc::clone(&replica.sources));
-    let planner = Planner { caches, sources, back_test_permit: Arc::new(Semaphore::new(1)), pool: Arc::default() };
+    let planner = Planner::new(&replica);
     let steps = json!([{"setWeight": 50, "pause": 300}]);
     let request = set(back_test_request(60), "rollout.spec.rolloutStrategy.canary.steps", steps);
     for (user, namespace, expected) in [
@@ -125,6 +122,15 @@ async fn rule_46_back_test_of_a_restricted_source_requires_deploy_in_its_namespa
         let body = set(request.clone(), "rollout.spec.workload.namespace", namespace);
         let error = build_plan(&planner, true, hub.as_ref(), serde_json::from_value(body).unwrap()).await.err();
         assert_eq!(error.as_ref().map(|(status, _)| status.as_u16()), expected, "{user:?} {namespace}: {error:?}");
+    }
+    // The same limits apply to the queries of the preflight, but the rest of the plan is still returned.
+    let body = set(json!({"rollout": request["rollout"]}), "rollout.spec.workload.namespace", "pay");
+    for (is_local, user, is_queried) in [(true, "ada", true), (true, "eve", false), (false, "ada", false)] {
+        let hub = hub_client_with_token(&config, user).unwrap();
+        let plan = build_plan(&planner, is_local, Some(&hub), serde_json::from_value(body.clone()).unwrap()).await;
+        let plan = json!(plan.unwrap()).to_string();
+        assert_eq!(plan.contains("QueryRejected"), is_queried, "{plan}");
+        assert_eq!(plan.contains("the queries were not checked"), !is_queried, "{plan}");
     }
     replica.close().await;
 }

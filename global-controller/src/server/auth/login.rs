@@ -16,8 +16,7 @@ use axum::middleware::Next;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Json, Router, routing};
 use crds::short_sha256;
-use kube::config::AuthInfo;
-use kube::{Client, Config};
+use kube::Config;
 use parking_lot::{Mutex, MutexGuard};
 use rollout_client::{HubClient, UnauthenticatedError};
 use serde::Deserialize;
@@ -228,10 +227,8 @@ pub(crate) fn auth_error_response(error: &anyhow::Error) -> (StatusCode, String)
 }
 
 /// Returns a hub client that authenticates with `token` only. Any credentials in `config` are dropped.
-pub(crate) fn hub_client_with_token(config: &Config, token: &str) -> kube::Result<HubClient> {
-    let mut config = config.clone();
-    config.auth_info = AuthInfo { token: Some(token.to_owned().into()), ..AuthInfo::default() };
-    Ok(HubClient::new(Client::try_from(config)?))
+pub(crate) fn hub_client_with_token(config: &Config, token: &str) -> Result<HubClient, kubeconfig::Error> {
+    Ok(HubClient::new(kubeconfig::connect_with_token(config, token)?.build()))
 }
 
 /// Returns the bearer token from the `Authorization` header.

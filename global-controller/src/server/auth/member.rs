@@ -3,10 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{ConnectionType, MemberCluster};
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use crds::{BINDING_HEADER, Binding, ConnectionType, MemberCluster};
 use mtls::{Peer, Role};
 
 use crate::analysis::MemberQueries;
+use crate::cache::binding::is_current;
 use crate::cache::enrollment::{MemberOnHub, certificates_valid_from, current_record, ineligibility};
 use crate::cache::{Liveness, SharedHub, SharedMirror};
 use crate::common::clock;
@@ -90,9 +94,19 @@ pub(crate) fn check_certificate(hub_cache: &SharedHub, mirror: &SharedMirror, pe
     }))
 }
 
+/// Gives a request its [`MemberAuth`], with the binding that the request presents.
+pub(crate) async fn read_binding(State(auth): State<MemberAuth>, mut request: Request, next: Next) -> Response {
+    let header = request.headers().get(BINDING_HEADER).and_then(|value| Binding::parse(value.to_str().ok()?));
+    request.extensions_mut().insert(MemberAuth { presented: header.unwrap_or_default(), ..auth });
+    next.run(request).await
+}
+
 /// Authorizes agent requests. An authorized request also counts as a heartbeat.
 #[derive(Clone)]
 pub(crate) struct MemberAuth {
+    mirror: Arc<SharedMirror>,
+    /// The binding that the request presents.
+    presented: Binding,
     hub_cache: Arc<SharedHub>,
     liveness: Arc<Liveness>,
     member_queries: Arc<MemberQueries>,
@@ -101,7 +115,22 @@ pub(crate) struct MemberAuth {
 impl MemberAuth {
     pub fn new(Context { caches, member_queries, .. }: &Context) -> Self {
         let (hub_cache, liveness) = (Arc::clone(&caches.hub), Arc::clone(&caches.liveness));
-        Self { hub_cache, liveness, member_queries: Arc::clone(member_queries) }
+        let (mirror, presented) = (Arc::clone(&caches.mirror), Binding::default());
+        Self { mirror, presented, hub_cache, liveness, member_queries: Arc::clone(member_queries) }
+    }
+
+    /// Checks that `peer` may act for `member`, and that it presents the member's current binding (rule 53).
+    pub fn authorize(&self, peer: &Peer, member: &str) -> Result<(), ApiError> {
+        authorize(&self.hub_cache, peer, member)?;
+        let (hub, mirror) = (self.hub_cache.read(), self.mirror.read());
+        let stored = mirror.bindings.record(member);
+        let is_presented = stored.map_or(self.presented.is_unset(), |stored| {
+            stored.binding == self.presented && stored.duplicate_of.is_none()
+        });
+        if is_presented && hub.member(member).is_none_or(|object| is_current(stored, object, clock::now_millis())) {
+            return Ok(());
+        }
+        Err(ApiError::NotBound(format!("the request does not carry the current binding of cluster '{member}'")))
     }
 
     /// Checks that `peer` may act for all `names`, then records a heartbeat for each.
@@ -111,7 +140,7 @@ impl MemberAuth {
         names: impl IntoIterator<Item = &'a str>,
     ) -> Result<(), ApiError> {
         let members: BTreeSet<&str> = names.into_iter().collect();
-        members.iter().try_for_each(|member| authorize(&self.hub_cache, peer, member))?;
+        members.iter().try_for_each(|member| self.authorize(peer, member))?;
         for member in members {
             self.liveness.record_local_heartbeat(member);
             self.member_queries.mark_local(member);
@@ -146,7 +175,8 @@ mod tests {
             assert!(error.contains(message), "{error}");
         }
         let (hub_cache, liveness) = (Arc::clone(&caches.hub), Arc::clone(&caches.liveness));
-        let auth = MemberAuth { hub_cache, liveness, member_queries: Arc::default() };
+        let (mirror, presented) = (Arc::clone(&caches.mirror), Binding::default());
+        let auth = MemberAuth { mirror, presented, hub_cache, liveness, member_queries: Arc::default() };
         let members = ["agentless", "m1"];
         assert!(
             auth.authorize_and_mark_seen(&remote_agent, members).is_err(),

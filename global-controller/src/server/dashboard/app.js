@@ -86,6 +86,8 @@ const WAITING_TITLES = {
   Rejected: "Change rejected",
   MemberFailed: "Cluster failed",
   MemberUnhealthy: "Cluster no longer healthy",
+  MemberDisrupted: "Waiting for pods after scaling or replacement",
+  ClusterMismatch: "Wrong or duplicate cluster",
   MemberUnreachable: "Cluster unreachable",
   Cordoned: "Clusters cordoned",
   RollbackBlocked: "Rollback would fail",
@@ -111,7 +113,9 @@ const WAITING_TITLES = {
   GateInconclusive: "Gate inconclusive",
   GateNoData: "Gate has no data",
   GateUnconfigured: "No metric source configured",
-  MetricsMissing: "No metrics found for the workload",
+  PlaceholderUnresolved: "A query placeholder has no value",
+  QueryRejected: "Query rejected in the preflight",
+  SourceUnreachable: "Source unreachable in the preflight",
   ControlGroupDegraded: "Control group degraded",
   Decision: "Waiting for the controller",
 };
@@ -267,7 +271,7 @@ function memberStatus(entry, now) {
   const unreachable = entry.data.reachable === false || (age !== null && age - disconnectedMillis > UNREACHABLE_AFTER_MILLIS);
   const unknown = !unreachable && age === null;
   const worst = worstOutcome(entry.data.workloads ?? []);
-  return { age, unreachable, unknown, worst, attention: unreachable || worst.tone === "bad" };
+  return { age, unreachable, unknown, worst, attention: unreachable || Boolean(entry.data.problem) || worst.tone === "bad" };
 }
 
 function worstOutcome(workloads) {
@@ -485,7 +489,7 @@ function fillCard(card, data) {
   setText(card.title, waiting ? (WAITING_TITLES[waiting.reason] ?? sentenceCase(waiting.reason)) : "");
   setText(card.message, withLocalTimes(waiting?.message ?? ""));
   card.gate.hidden = !data.gate;
-  setText(card.gate, data.gate ? `Gate: ${data.gate.message || sentenceCase(data.gate.mode)}` : "");
+  setText(card.gate, data.gate ? [`Gate: ${data.gate.message || sentenceCase(data.gate.mode)}`, ...(data.gate.warnings ?? [])].join(" · Warning: ") : "");
 }
 
 function payloadLines(data) {
@@ -675,11 +679,14 @@ function fillRow(row, data) {
   const labels = Object.entries(data.labels ?? {}).filter(([key]) => !key.startsWith("rollout.example.com/"));
   setText(row.labels, labels.map(([key, value]) => `${key}=${value}`).join("  "));
   row.messages.replaceChildren(...workloads.filter((workload) => workload.message).map((workload) => messageLine(workload, workloads.length)));
+  if (data.mismatch) row.messages.prepend(element("div", "message", data.mismatch));
+  if (data.problem) row.messages.prepend(element("div", "message tone-bad", `Blocked: ${data.problem}`));
   row.workloads.replaceChildren(...workloads.map((workload) => workloadLine(workload, workloads.length)));
   const known = Number.isFinite(data.nodes) && Number.isFinite(data.readyNodes);
   setText(row.nodes, known ? `${data.readyNodes} of ${data.nodes}` : "unknown");
   row.nodes.classList.toggle("tone-bad", known && data.readyNodes < data.nodes);
-  setText(row.versions, [data.agentVersion && `agent ${data.agentVersion}`, data.kubernetesVersion].filter(Boolean).join(" · "));
+  setText(row.versions, [data.agentVersion && `agent ${data.agentVersion}`, data.kubernetesVersion, data.clusterID && `ID ${data.clusterID.slice(0, 8)}`].filter(Boolean).join(" · "));
+  row.versions.title = data.clusterID ? `Cluster ID ${data.clusterID}` : "";
 }
 
 function messageLine(workload, total) {

@@ -19,7 +19,7 @@ const STAGES = {
 };
 // Hold reasons that are not errors.
 const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Approval: STAGES.AwaitingApproval };
-const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Abandoned: "neutral" };
+const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
 const USER_EVENTS = new Set(["Approved", "Aborted", "Retried", "Paused", "Resumed", "HubAccepted"]);
 

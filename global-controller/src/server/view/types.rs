@@ -93,8 +93,17 @@ pub(crate) struct ClusterView {
     /// `metadata.name`.
     pub name: String,
     pub labels: BTreeMap<String, String>,
+    /// The ID of the cluster that the member is bound to. Omitted if there is none.
+    #[serde(rename = "clusterID", skip_serializing_if = "String::is_empty")]
+    pub cluster_id: String,
+    /// The explanation and the next step, if the agent reaches the wrong cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
     /// Whether the member is reachable. Null if not yet known.
     pub reachable: Option<bool>,
+    /// The error that blocks the member, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
     /// Milliseconds since the last heartbeat. Null if there has been none.
     pub last_heartbeat_age_millis: Option<u64>,
     #[serde(flatten)]
@@ -173,7 +182,10 @@ impl ClusterView {
         });
         Self {
             name: name.to_owned(),
+            cluster_id: member_info.binding.cluster_id.clone(),
+            mismatch: member_info.mismatch.clone(),
             labels: member_info.labels.clone(),
+            problem: member_info.problem.clone(),
             reachable: match member_info.reachable {
                 Reachability::Reachable => Some(true),
                 Reachability::Unreachable => Some(false),

@@ -46,6 +46,7 @@ fn sample(step: usize, at: Millis) -> (SampleKey, Sample) {
         verdict: Verdict::Pass,
         detail: String::new(),
         total_is_empty: false,
+        preflight_hash: String::new(),
         passed: 1,
         failed: 0,
         unknown: 0,

@@ -18,6 +18,7 @@ use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::{Value, json};
 
 use super::installation::Installation;
+use super::takeover::{NameHolder, check_secret};
 use crate::arguments::Connection;
 use crate::commands::enroll::{apply_manifests, external_manager};
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
@@ -36,10 +37,13 @@ pub(super) async fn prepare(
     hub: &HubClient,
     member_access: &Connection,
     name: &str,
+    holder: NameHolder,
     installation: &Installation,
 ) -> Result<crds::Connection> {
     let namespace = &installation.namespace;
     let cluster = cluster_entry(member_access).await?;
+    let secret_name = format!("{name}-kubeconfig");
+    check_secret(hub, name, holder, &secret_name, &cluster).await?;
     if let Some(manager) = external_manager(member_access, namespace).await? {
         bail!(
             "cluster {name} has an agent managed by {manager}, whose RBAC rules would be overwritten; uninstall it first"
@@ -55,7 +59,6 @@ pub(super) async fn prepare(
         "clusters": [{"name": name, "cluster": cluster}],
         "users": [{"name": ACCOUNT, "user": {"token": wait_for_token(member_access, namespace).await?}}],
     });
-    let secret_name = format!("{name}-kubeconfig");
     let object = json!({
         "apiVersion": "v1",
         "kind": "Secret",
@@ -83,9 +86,9 @@ async fn cluster_entry(member_access: &Connection) -> Result<Value> {
     let kubeconfig: Value =
         serde_json::from_slice(text).context("failed to parse the output of kubectl config view")?;
     let cluster = kubeconfig["clusters"][0]["cluster"].clone();
-    if let Some(proxy) = cluster.get("proxy-url") {
+    if cluster.get("proxy-url").is_some() {
         bail!(
-            "the kubeconfig uses a proxy ({proxy}), which remote agents do not support; enroll the cluster with an agent instead"
+            "the kubeconfig has a proxy-url, which is not allowed in a Secret; enroll the cluster with an agent instead"
         );
     }
     Ok(cluster)

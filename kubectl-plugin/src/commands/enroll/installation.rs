@@ -8,12 +8,11 @@ use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
 use crate::arguments::{Connection, EnrollArguments};
+use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 
 /// The agent's manifests, generated from its chart with default values.
 const AGENT_MANIFESTS: &str = include_str!("../../../../deploy/member/install.yaml");
-/// The namespace of both the agent and the controller in [`AGENT_MANIFESTS`].
-const DEFAULT_NAMESPACE: &str = "rollout-system";
 /// The annotation of the agent's `ClusterRoleBinding` that the hub's admission policy checks.
 const CONTROLLER_NAMESPACE_ANNOTATION: &str = "rollout.example.com/controller-namespace";
 /// The default name of the hub as a member.
@@ -62,7 +61,11 @@ pub(super) struct Installation {
 impl Installation {
     /// Chooses the namespaces. Without `member_access`, only the name `hub` identifies the hub, and the hub's admission
     /// policy rejects manifests that were printed under another name.
-    pub async fn plan(member_access: Option<&Connection>, arguments: &EnrollArguments) -> Result<Self> {
+    pub async fn plan(
+        member_access: Option<&Connection>,
+        hub_namespace: &str,
+        arguments: &EnrollArguments,
+    ) -> Result<Self> {
         let mut installed = match member_access {
             // `--no-agent` grants no permissions, and its user may be allowed to write only the Secret.
             Some(access) if arguments.no_agent => InstalledNamespaces::find(access).await.unwrap_or_default(),
@@ -70,18 +73,23 @@ impl Installation {
             None => InstalledNamespaces::default(),
         };
         if arguments.name == HUB_MEMBER {
-            installed.controller.get_or_insert_with(|| arguments.namespace.clone());
+            installed.controller.get_or_insert_with(|| hub_namespace.to_owned());
         }
-        Self::choose(installed, arguments.agent_namespace.as_deref(), &arguments.namespace)
+        let requested = arguments.agent_namespace.as_deref();
+        // Printed manifests may be meant for the hub, unless they use the default namespace, which the hub rejects. In
+        // any other cluster, a namespace with the name of the hub's is an ordinary one.
+        let may_be_hub = member_access.is_none() && requested.is_some_and(|namespace| namespace != DEFAULT_NAMESPACE);
+        Self::choose(installed, requested, if may_be_hub { hub_namespace } else { DEFAULT_NAMESPACE })
     }
 
-    fn choose(installed: InstalledNamespaces, requested: Option<&str>, namespace_on_hub: &str) -> Result<Self> {
+    /// `reserved` is the namespace that the agent stays out of if no controller was found in the cluster.
+    fn choose(installed: InstalledNamespaces, requested: Option<&str>, reserved: &str) -> Result<Self> {
         let InstalledNamespaces { controller, agent } = installed;
         let is_reserved = |namespace: &str| {
             [REMOTE_AGENT_NAMESPACE, ENROLLMENT_NAMESPACE].contains(&namespace)
                 || controller.as_deref() == Some(namespace)
         };
-        let default = if controller.is_some() { HUB_AGENT_NAMESPACE } else { namespace_on_hub };
+        let default = if controller.is_some() { HUB_AGENT_NAMESPACE } else { DEFAULT_NAMESPACE };
         let namespace = requested.or(agent.as_deref().filter(|existing| !is_reserved(existing))).unwrap_or(default);
         if is_reserved(namespace) {
             bail!(
@@ -89,7 +97,7 @@ impl Installation {
                 choose another one with --agent-namespace"
             );
         }
-        let controller_namespace = controller.unwrap_or_else(|| namespace_on_hub.to_owned());
+        let controller_namespace = controller.unwrap_or_else(|| reserved.to_owned());
         Ok(Self { namespace: namespace.to_owned(), controller_namespace })
     }
 

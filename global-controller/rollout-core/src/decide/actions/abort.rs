@@ -22,6 +22,9 @@ pub(super) fn handle_abort(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     let on_hold = hold_to_release(draft, action)?.is_some();
     let (number, revision) = (run.number, run.revision.short());
     let rejection = match run.stage {
+        _ if run.is_restoring() => {
+            Some("restores the accepted revision, so there is nothing to roll back. To stop it, set another payload.")
+        }
         Stage::Updating | Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_) | Stage::Finishing => None,
         Stage::RollingBack if on_hold => return Ok(resume_rollback(draft, action, number)),
         Stage::RollingBack => Some("is already rolling back. Wait for the rollback to finish."),

@@ -90,7 +90,7 @@ fn retry_catch_up(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
 /// Restarts a run whose records were lost, because the results of its steps are unknown.
 fn restart_from_first_step(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run) -> ActionProgress {
     draft.state.header.hold = None;
-    if let Some(run) = draft.active_run_mut() {
+    if let Some(run) = draft.active_run_mut().filter(|run| !run.restoring) {
         run.step = 0;
         run.stage = Stage::Updating;
     }

@@ -9,7 +9,7 @@ use crds::{Payload, ReportOutcome, Revision, Verdict};
 
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
-use crate::{Address, MemberProblem, Millis, MissingSource, ShortList};
+use crate::{Address, Finding, MemberProblem, Millis, MissingSource, ShortList};
 
 /// Fragments of API server errors that indicate an immutable field.
 const IMMUTABLE_FIELD_ERRORS: [&str; 4] =
@@ -34,7 +34,9 @@ impl WaitingOn {
             Self::Rejected { members } => (members, "had rejected the change"),
             Self::WorkloadMissing { members, .. } => (members, "lacked the workload"),
             Self::ManagedByGitOps { members } => (members, "had been reverted by GitOps"),
-            Self::MemberFailed { members } | Self::MemberUnhealthy { members } => (members, "had become unhealthy"),
+            Self::MemberFailed { members, .. } | Self::MemberUnhealthy { members, .. } => {
+                (members, "had become unhealthy")
+            }
             Self::ProgressDeadlineExceeded { members, .. }
             | Self::MemberHealth { members, .. }
             | Self::ManualPodDeletion { members } => (members, "had not become healthy"),
@@ -67,7 +69,7 @@ impl WaitingOn {
                 )
             }
             Self::WorkloadMissing { members, workload } => format!(
-                "{workload} or one of its containers is missing on {}: {}. Create it, deselect the affected clusters, or set ifMissing: Skip.",
+                "{workload} or one of its containers is missing on {}: {}. Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip.",
                 members.subject(),
                 members.format_reports()
             ),
@@ -77,8 +79,8 @@ impl WaitingOn {
                 members.format_reports()
             ),
             Self::Rejected { members } => format_rejected(members),
-            Self::MemberFailed { members } => format!(
-                "Workload unhealthy for 60s on {}: {}. The rollout is on hold until the workload is healthy (rollback.mode is Manual). {FIX_OR_ABORT} kubectl clusterrollout abort {rollout} --reason REASON",
+            Self::MemberFailed { members, reason } => format!(
+                "Workload {reason} on {}: {}. The rollout is on hold until the workload is healthy (rollback.mode is Manual). {FIX_OR_ABORT} kubectl clusterrollout abort {rollout} --reason REASON",
                 members.subject(),
                 members.format_reports()
             ),
@@ -87,6 +89,11 @@ impl WaitingOn {
                 members.subject(),
                 members.format_causes(),
                 payload.revision_with_content()
+            ),
+            Self::NoKnownGoodState { members, payload, cause } => format!(
+                "Rollout failed: {cause}. Revision {} still runs on {}, where it was already running before the run, so there is no earlier state to restore. Set the spec to a working revision.",
+                payload.revision_with_content(),
+                members.format_clusters()
             ),
             Self::Rollback { members, cause, rolled_back, updated } => {
                 let pending = if members.is_empty() {
@@ -115,13 +122,18 @@ impl WaitingOn {
                 members.subject(),
                 members.format_reports()
             ),
-            Self::MemberUnhealthy { members } => {
-                format!(
-                    "Workload no longer healthy on {}: {}. No more clusters are updated until it recovers. A cluster that stays unhealthy for 60s fails. Check the workload's pods and Events there.",
-                    members.subject(),
-                    members.format_reports()
-                )
-            }
+            Self::MemberUnhealthy { members, grace_period_seconds } => format!(
+                "Workload no longer healthy on {}: {}. No more clusters are updated until it recovers. A cluster that stays unhealthy for {} fails. Check the workload's pods and Events there.",
+                members.subject(),
+                members.format_reports(),
+                format::duration(*grace_period_seconds)
+            ),
+            Self::MemberDisrupted { members, until, auto_rollback } => format!(
+                "Waiting for {} to recover from scaling or pod replacement; no pod is failing: {}{}",
+                members.subject(),
+                members.format_causes(),
+                format_deadline(members.len(), *until, *auto_rollback)
+            ),
             Self::ManualPodDeletion { members } => format!(
                 "Waiting for manual pod deletion on {}: {}. The progress deadline is suspended. To continue, delete the old pods or resolve the reported cause.",
                 members.subject(),
@@ -193,6 +205,7 @@ impl WaitingOn {
                 "Step blocked by a cordon on {}: no other cluster can be updated in this step. To continue, set spec.cordoned to false on the MemberCluster.",
                 members.format_clusters()
             ),
+            Self::ClusterMismatch { members, text } => format!("Cannot update {}. {text}", members.format_clusters()),
             Self::AgentTooOld { members, required_level } => format_agent_too_old(members, *required_level),
             Self::Deferred { members, cordoned, revision } => format_deferred(members, cordoned, revision),
             Self::Heartbeat { members } => {
@@ -211,18 +224,27 @@ impl WaitingOn {
             }
             Self::SourceMissing { source } => format_missing_source(source),
             Self::Gate { verdict, text, .. } => format_gate(*verdict, text, rollout),
-            Self::GatePreflight { member } => format!(
-                "Running the gate preflight on cluster {member}: the default query must find requests before any cluster is updated"
-            ),
-            Self::MetricsMissing { text } => format!(
-                "Gate preflight failed: {text}. No cluster is updated until the query finds requests. If the query is wrong, fix gates.successRate in the controller configuration or set spec.analysis."
-            ),
+            Self::Preflight { finding, text } => format_preflight(*finding, text),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback. The pause restarts when the control group recovers. Look for an incident that affects both groups."
             ),
             Self::GateUnconfigured => "Cannot evaluate the gate after the pause: no metric source is configured. Add a source, or set gates.whenUnconfigured: TimerOnly in the controller configuration.".to_owned(),
             _ => "Waiting for the controller's next decision".to_owned(),
         }
+    }
+}
+
+/// Returns the message for a preflight that is running or has failed.
+fn format_preflight(finding: Finding, text: &str) -> String {
+    match finding {
+        Finding::Pending => format!("Running the preflight of the analysis {text}"),
+        Finding::SourceUnreachable => format!(
+            "Source unreachable in the preflight {text}. Only clusters whose workload is absent or unhealthy are updated. Restore the source, or correct spec.analysis; the run then continues."
+        ),
+        Finding::QueryRejected => format!(
+            "Query rejected in the preflight {text}. Correct the query, or the source's address or credentials; the run then continues."
+        ),
+        Finding::PlaceholderUnresolved => format!("Unresolved placeholder {text}"),
     }
 }
 
@@ -503,7 +525,7 @@ impl ShortList<MemberProblem> {
 
 impl ShortList<String> {
     /// Formats the members as "cluster m1" or "14 clusters (a, b and 12 more)".
-    fn format_clusters(&self) -> String {
+    pub(super) fn format_clusters(&self) -> String {
         format::named_clusters_of(&self.first, self.total)
     }
 }

@@ -9,14 +9,16 @@ use std::collections::BTreeSet;
 use crds::{GateMode, RollbackMode, Verdict};
 
 use super::{PayloadDescription, WaitingOn};
-use crate::analysis::{ActivePreflight, GateEvaluation, format_no_requests, missing_source};
+use crate::analysis::warnings::describe_preflight;
+use crate::analysis::{Finding, GateEvaluation, Preflight, missing_source};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
+use crate::model::stability::Instability;
 use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
 use crate::progress::reports::member_problem;
-use crate::progress::rollback::RollbackCategory;
-use crate::progress::tally::{MemberCategory, progress_deadline};
+use crate::progress::rollback::{RollbackCategory, members_without_known_good};
+use crate::progress::tally::{MemberCategory, describe_unhealthy, progress_deadline};
 use crate::recovery::hub::missing_hold_end;
 use crate::status::view::RolloutView;
 use crate::{
@@ -31,6 +33,27 @@ pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
 
 /// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
 pub(crate) fn select_reason(view: &RolloutView<'_>) -> Option<WaitingOn> {
+    let reason = reason_from_progress(view);
+    let may_hide_mismatch = matches!(
+        reason,
+        None | Some(
+            WaitingOn::MemberUnreachable { .. } | WaitingOn::StrictTolerance { .. } | WaitingOn::Deferred { .. }
+        )
+    );
+    may_hide_mismatch.then(|| cluster_mismatch(view)).flatten().or(reason)
+}
+
+/// Returns the waiting reason for members that count as unreachable because their agents reach the wrong cluster.
+fn cluster_mismatch(view: &RolloutView<'_>) -> Option<WaitingOn> {
+    let groups = &view.tally(CampaignKind::Latest)?.groups;
+    let unreachable = [MemberCategory::UnreachableAssigned, MemberCategory::UnreachableUnassigned];
+    let names = unreachable.into_iter().flat_map(|category| groups.in_category(category));
+    let members: ShortList<String> = names.filter(|name| view.inputs.mismatch(name).is_some()).cloned().collect();
+    let text = view.inputs.mismatch(members.first.first()?)?.to_owned();
+    Some(WaitingOn::ClusterMismatch { members, text })
+}
+
+fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
     let RolloutView { state, inputs, .. } = view;
     let recorded = inputs.hub.restored.as_ref().map(|restore| restore.evidence.clone());
     let detected = || detect_hub_restore(&state.header, &inputs.desired, &inputs.hub).filter(|_| inputs.hub_fresh);
@@ -77,7 +100,7 @@ pub(crate) fn select_reason(view: &RolloutView<'_>) -> Option<WaitingOn> {
         let no_members = workload_missing_everywhere(state, run, inputs).or_else(|| claim_conflict(rollout, inputs));
         return Some(no_members.unwrap_or(WaitingOn::NoMembersSelected));
     }
-    if let Some(source) = missing_source(rollout, &inputs.gates) {
+    if let Some(source) = missing_source(rollout, &inputs.gates).filter(|_| !run.restoring) {
         return Some(WaitingOn::SourceMissing { source });
     }
     let waiting_reason = blocking_member_problem(view, CampaignKind::Latest, run)
@@ -108,7 +131,8 @@ fn rollback_reason(view: &RolloutView<'_>, rollout: Option<&Rollout>) -> Option<
     let (rolled_back, updated) =
         (view.rollback_progress().count(RollbackCategory::RolledBack), view.rollback_progress().total());
     let desired = rollout.and_then(|rollout| rollout.payload.as_ref());
-    if desired.is_some_and(|desired| desired.revision != run.revision) {
+    let needs_new_run = |desired: &Payload| desired.revision != run.revision || run.failure.reverted;
+    if desired.is_some_and(|desired| needs_new_run(desired) && !view.state.is_revert(&desired.revision)) {
         return Some(WaitingOn::RollbackBeforeUpdate { rolled_back, updated });
     }
     let in_progress = view.rollback_progress().count(RollbackCategory::RollingBack)
@@ -133,7 +157,7 @@ fn catch_up_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Opti
         return Some(WaitingOn::CatchUpHeld { failures, allowed, members, pending: pending.len() });
     }
     if pending.is_empty() {
-        return claim_conflict(rollout, inputs);
+        return claim_conflict(rollout, inputs).or_else(|| selection_reason(view, rollout, run));
     }
     let started: BTreeSet<&str> = latest.started_members().iter().map(String::as_str).collect();
     let (deferred, cordoned) = latest.deferred_members(&state.members, inputs);
@@ -149,6 +173,19 @@ fn catch_up_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Opti
     // pod deletion.
     let waiting_reason = blocking_update_problem(view, CampaignKind::Latest, run);
     Some(waiting_reason.or_else(|| members_in_progress(view, run, true)).unwrap_or(WaitingOn::Decision))
+}
+
+/// Returns the reason why a successful run does not cover the current selection: no member is left, or a selected member
+/// is not in the plan yet. The status can be written between a spec change and the decision on it.
+fn selection_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Option<WaitingOn> {
+    let RolloutView { state, inputs, .. } = view;
+    let selected = select_members(rollout, &inputs.members).members;
+    let planned: BTreeSet<&String> = state.planned_members().iter().collect();
+    if selected.iter().any(|name| !planned.contains(name) && state.stage_of(name) != MemberStage::Skipped) {
+        return Some(WaitingOn::Decision);
+    }
+    let is_empty = selected.is_empty() || planned.is_empty();
+    is_empty.then(|| workload_missing_everywhere(state, run, inputs).unwrap_or(WaitingOn::NoMembersSelected))
 }
 
 /// Returns the reason the catch-up to the previously accepted revision is on hold after a failed run, if any.
@@ -176,7 +213,7 @@ pub(crate) fn catch_up_hold(view: &RolloutView<'_>, waiting: Option<&WaitingOn>)
     if !awaiting.is_empty() && problems_in(MemberCategory::Applying).is_empty() {
         return Some(WaitingOn::ManualPodDeletion { members: awaiting });
     }
-    agent_too_old(view, CampaignKind::CatchUp, run)
+    agent_too_old(view, CampaignKind::CatchUp, run).or_else(|| unresolved_reason(view, CampaignKind::CatchUp, run))
 }
 
 /// Returns the waiting reason for a failed run in which only the failed members roll back.
@@ -207,6 +244,10 @@ fn quarantine_reason(view: &RolloutView<'_>, payload: &Payload) -> WaitingOn {
         let members = rolling_back_members(view);
         if !members.is_empty() {
             return WaitingOn::RollbackIncomplete { members, payload: description };
+        }
+        let members: ShortList<String> = members_without_known_good(state, view.inputs).into_iter().cloned().collect();
+        if !members.is_empty() {
+            return WaitingOn::NoKnownGoodState { members, payload: description, cause: run.describe_failure() };
         }
     }
     if run.stage == Stage::Halted {
@@ -272,13 +313,15 @@ fn blocking_member_problem(view: &RolloutView<'_>, kind: CampaignKind, run: &Run
         return deadline_exceeded(members, run);
     }
     if let Some(members) = non_empty(view.problems(kind, MemberCategory::UnhealthyTooLong)) {
-        return Some(WaitingOn::MemberFailed { members });
+        let first = members.first.first().and_then(|member| view.state.members.get(&member.name));
+        let reason = describe_unhealthy(first, &run.strategy.failure_rules);
+        return Some(WaitingOn::MemberFailed { members, reason });
     }
     if let Some(blocking_reason) = blocking_update_problem(view, kind, run) {
         return Some(blocking_reason);
     }
     if let Some(members) = non_empty(view.problems(kind, MemberCategory::Unhealthy)) {
-        return Some(WaitingOn::MemberUnhealthy { members });
+        return Some(no_longer_healthy(view, run, members));
     }
     let (members, allowed) = (view.names(kind, MemberCategory::UnreachableAssigned), run.limits.unreachable);
     (members.len() > allowed).then(|| unreachable_reason(view, members, allowed))
@@ -297,6 +340,7 @@ fn blocking_update_problem(view: &RolloutView<'_>, kind: CampaignKind, run: &Run
                 .map(|members| WaitingOn::ManagedByGitOps { members })
         })
         .or_else(|| rejection_reason(view.problems(kind, MemberCategory::Rejected)))
+        .or_else(|| unresolved_reason(view, kind, run))
 }
 
 fn non_empty<T>(members: ShortList<T>) -> Option<ShortList<T>> {
@@ -323,25 +367,30 @@ fn rollback_blocked(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
     }
 }
 
-/// Returns the waiting reason for the gate preflight, which queries the workload before it is changed.
+/// Returns the waiting reason for members on which a placeholder has no value.
+fn unresolved_reason(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> Option<WaitingOn> {
+    let members = view.names(kind, MemberCategory::PlaceholderUnresolved);
+    let problem = run.find_unresolved(members.first.first()?, None, view.inputs)?;
+    let text = format!("on {}: {problem}", format::named_clusters_of(&members.first, members.len()));
+    Some(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text })
+}
+
+/// Returns the waiting reason for the preflight, if it keeps members from being updated now.
 fn preflight_reason(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
-    let preflight = ActivePreflight::of(run)?;
-    let member = preflight.member.to_owned();
-    let Some(sample) = preflight.sample(view.inputs) else { return Some(WaitingOn::GatePreflight { member }) };
-    if sample.verdict == Verdict::Pass {
+    let preflight = Preflight::of(run, view.inputs).filter(|_| view.inputs.hub_fresh)?;
+    let tally = view.tally(CampaignKind::Latest)?;
+    let has_failed = || GateEvaluation::of(view.state, view.inputs).is_some_and(|gate| gate.failure().is_some());
+    if tally.count(MemberCategory::Ready) == 0 || tally.capacity(run) == 0 || has_failed() {
         return None;
     }
-    let query = sample.queries.join(" and ");
-    let text = if sample.verdict == Verdict::NoData {
-        format_no_requests(&run.payload, Some(&member), &query)
-    } else {
-        format!(
-            "the query for requests to {} on cluster {member} failed: {} (query: {query})",
-            format::workload(&run.payload),
-            sample.detail
-        )
-    };
-    Some(WaitingOn::MetricsMissing { text })
+    if let Some(problem) = preflight.find_unresolved_control(view.state) {
+        let text = format!("in the control group: {problem}");
+        return Some(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text });
+    }
+    let (finding, member, sample) = preflight.worst_finding(tally)?;
+    let evidence = sample.filter(|_| finding != Finding::Pending);
+    let text = evidence.map_or_else(|| format!("on cluster {member}"), |sample| describe_preflight(&[member], sample));
+    Some(WaitingOn::Preflight { finding, text })
 }
 
 /// Returns the waiting reason for a run without member problems.
@@ -456,14 +505,28 @@ fn members_in_progress(view: &RolloutView<'_>, run: &Run, is_catching_up: bool) 
 
 /// Returns the waiting reason for members that are applying the revision, with their earliest progress deadline.
 fn not_healthy_yet(view: &RolloutView<'_>, run: &Run, members: ShortList<MemberProblem>) -> WaitingOn {
+    let auto_rollback = run.strategy.failure_rules.mode == RollbackMode::Automatic;
+    WaitingOn::MemberHealth { until: earliest_deadline(view, run, &members), members, auto_rollback }
+}
+
+/// Returns the waiting reason for members that were healthy at the revision and have not failed yet.
+fn no_longer_healthy(view: &RolloutView<'_>, run: &Run, members: ShortList<MemberProblem>) -> WaitingOn {
+    let rules = &run.strategy.failure_rules;
+    let mut records = members.first.iter().filter_map(|member| view.state.members.get(&member.name));
+    if records.all(|record| record.stability.instability() == Instability::Disrupted) {
+        let auto_rollback = rules.mode == RollbackMode::Automatic;
+        return WaitingOn::MemberDisrupted { until: earliest_deadline(view, run, &members), members, auto_rollback };
+    }
+    WaitingOn::MemberUnhealthy { members, grace_period_seconds: rules.unhealthy_grace_period_seconds }
+}
+
+fn earliest_deadline(view: &RolloutView<'_>, run: &Run, members: &ShortList<MemberProblem>) -> Option<Millis> {
     let RolloutView { state, inputs, .. } = view;
     let deadline = |member: &MemberProblem| {
         let record = state.members.get(&member.name)?;
         progress_deadline(run, &member.name, record, inputs)
     };
-    let until = members.first.iter().filter_map(deadline).filter(|at| *at > inputs.now).min();
-    let auto_rollback = run.strategy.failure_rules.mode == RollbackMode::Automatic;
-    WaitingOn::MemberHealth { members, until, auto_rollback }
+    members.first.iter().filter_map(deadline).filter(|at| *at > inputs.now).min()
 }
 
 /// Returns the waiting reason for members that occupy the concurrency slots that ready members need.
@@ -472,7 +535,7 @@ fn no_capacity(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
         .tally(CampaignKind::Latest)
         .filter(|tally| tally.count(MemberCategory::Ready) > 0 && tally.capacity(run) == 0)?;
     if let Some(members) = non_empty(view.problems(CampaignKind::Latest, MemberCategory::Unhealthy)) {
-        return Some(WaitingOn::MemberUnhealthy { members });
+        return Some(no_longer_healthy(view, run, members));
     }
     let members = view.names(CampaignKind::Latest, MemberCategory::UnreachableAssigned);
     (tally.unreachable_updating > 0).then_some(WaitingOn::StrictTolerance { members })

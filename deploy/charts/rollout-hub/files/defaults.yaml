@@ -1,0 +1,121 @@
+# Generated from values.yaml by `make bases`. Do not edit.
+admission:
+  ignoredMetadataKeys: []
+affinity: {}
+agents:
+  address: ''
+  image: ''
+  port: 7443
+  service:
+    annotations: {}
+    externalTrafficPolicy: ''
+    loadBalancerSourceRanges: []
+    type: LoadBalancer
+alerts:
+  alertmanagers: []
+  externalUrl: ''
+  filesSecretName: ''
+  labels: {}
+  resendSeconds: 30
+  webhook: {}
+commonLabels: {}
+dashboard:
+  exposed: false
+  exposedPort: 8082
+  login: Exposed
+  port: 8080
+  proxySecretName: ''
+  service:
+    annotations: {}
+    externalTrafficPolicy: ''
+    loadBalancerSourceRanges: []
+    port: 80
+    type: ClusterIP
+discovery:
+  groups:
+  - system:authenticated
+extraArgs: []
+extraEnv: []
+extraVolumeMounts: []
+extraVolumes: []
+gates:
+  allowedPrometheusOrigins: []
+  successRate: {}
+  whenUnconfigured: Hold
+hubMember: hub
+image:
+  digest: ''
+  pullPolicy: IfNotPresent
+  repository: registry.example.com/global-controller
+  tag: ''
+imagePullSecrets: []
+inventory:
+  extraArgs: []
+  from: []
+  namespaces: []
+log:
+  format: json
+monitoring:
+  enabled: false
+  labels: {}
+namespace: ''
+networkPolicy:
+  dashboardFrom: []
+  enabled: true
+nodeSelector: {}
+operations:
+  login: true
+  port: 8081
+podAnnotations: {}
+podDisruptionBudget:
+  maxUnavailable: 1
+podLabels: {}
+priorityClassName: ''
+prometheus:
+  filesSecretName: ''
+  sources: []
+remoteAgents:
+  affinity: {}
+  deleteStuckPods: true
+  extraArgs: []
+  imagePullSecrets: []
+  logLines: 0
+  manifests:
+    cluster:
+      rules: []
+    namespaced: []
+    podSecurityLabels: false
+    rbacEscalation: false
+  memberMemoryMiB: 256
+  nodeSelector: {}
+  priorityClassName: ''
+  replicas: 0
+  serviceAccount:
+    annotations: {}
+  workloadNamespaces: []
+replicaCount: 1
+securityContext: {}
+serviceAccount:
+  annotations: {}
+  create: true
+  name: global-controller
+store:
+  cluster: rollout
+  etcd:
+    endpoints: []
+    filesSecretName: ''
+    user: ''
+  history:
+    days: 400
+    detailDays: 30
+    maxMebibytes: 0
+  size: 10Gi
+  storageClassName: ''
+tls:
+  certificateDays: 90
+  secretSuffix: ''
+topologySpreadConstraints: []
+traces:
+  endpoint: ''
+uninstall:
+  hook: Auto

@@ -1,0 +1,67 @@
+# Generated from values.yaml by `make bases`. Do not edit.
+admission:
+  ignoredMetadataKeys: []
+affinity: {}
+commonLabels: {}
+extraArgs: []
+extraEnv: []
+extraVolumeMounts: []
+extraVolumes: []
+failures:
+  logLines: 0
+hub:
+  namespace: ''
+  proxy: ''
+  urls: []
+image:
+  digest: ''
+  pullPolicy: IfNotPresent
+  repository: registry.example.com/cluster-agent
+  tag: ''
+imagePullSecrets: []
+log:
+  format: json
+manifests:
+  cluster:
+    rules: []
+  namespaced: []
+  podSecurityLabels: false
+  rbacEscalation: false
+maxUnavailable: 10%
+member:
+  name: ''
+monitoring:
+  enabled: false
+  labels: {}
+namespace: ''
+nodeSelector: {}
+operations:
+  port: 8081
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ''
+prometheus:
+  caKey: ''
+  filesSecretName: ''
+  headers: {}
+  tokenKey: ''
+  url: ''
+securityContext: {}
+serviceAccount:
+  annotations: {}
+  create: true
+  name: cluster-agent
+stuckPods:
+  delete: true
+tls:
+  secretName: ''
+traces:
+  endpoint: ''
+webhook:
+  port: 9443
+  service:
+    annotations: {}
+    type: ClusterIP
+workloads:
+  imagesOnly: true
+  namespaces: []

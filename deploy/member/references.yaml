@@ -1,0 +1,3 @@
+# The field in which Kustomize resolves the variable that kustomization.yaml defines.
+varReference:
+- {kind: ValidatingAdmissionPolicy, path: spec/matchConditions/expression}

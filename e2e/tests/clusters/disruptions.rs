@@ -1,0 +1,108 @@
+//! Scaling, evictions and restarts after a member has become healthy hold the run, whereas crashing pods fail it.
+
+use crds::Phase;
+use e2e::playground::Playground;
+use serde_json::{Value, json};
+
+use crate::common::{
+    CANARY, WEST, apply, kubectl_on, member_kubectl, rollout_of, shared, wait_for_describe, wait_for_phase,
+    wait_for_reason,
+};
+
+const DEPLOYMENTS: [&str; 3] = ["scaled", "starved", "crashing"];
+
+/// Returns a workload with two pods. The host port allows one pod on each of a member's three nodes.
+fn workload(kind: &str, name: &str, port: u16) -> Value {
+    let ports = [json!({"containerPort": port, "hostPort": port})];
+    let container = json!({"name": "app", "image": "registry.example.com/app:v1", "ports": ports});
+    let template = json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}});
+    json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"namespace": "shop", "name": name},
+           "spec": {"replicas": 2, "selector": {"matchLabels": {"app": name}}, "template": template}})
+}
+
+async fn on_canary(playground: &Playground, command: &str) -> String {
+    kubectl_on(playground, CANARY, &format!("-n shop {command}").split(' ').collect::<Vec<_>>()).await
+}
+
+async fn autoscale(playground: &Playground, object: &str, replicas: u8) {
+    let patch = json!({"spec": {"replicas": replicas}});
+    let flags = "--subresource=scale --field-manager=kube-controller-manager --type=merge";
+    on_canary(playground, &format!("patch {object} {flags} -p {patch}")).await;
+}
+
+/// Starts a rollout that waits after the canary, and then asks for a pod for which there is no node.
+async fn start_and_scale_up(playground: &Playground, kind: &str, name: &str, payload: &str) {
+    let steps = "[{setWeight: 50, pause: 1, approval: Required}]";
+    let strategy = format!("{{unhealthyGracePeriodSeconds: 8, canary: {{steps: {steps}, soakSeconds: 0}}}}");
+    apply(playground, &rollout_of(name, &format!("targetClusters: [{CANARY}, {WEST}]"), payload, &strategy)).await;
+    wait_for_reason(playground, name, "Approval").await;
+    autoscale(playground, &format!("{kind}/{name}"), 4).await;
+    wait_for_reason(playground, name, "MemberDisrupted").await;
+}
+
+async fn start_deployment(playground: &Playground, name: &str) {
+    let images = "{app: 'registry.example.com/app:v2'}";
+    let payload = format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {images}}}");
+    start_and_scale_up(playground, "deployment", name, &payload).await;
+}
+
+#[test]
+fn rule_28_disruptions_hold_the_run_and_crashes_fail_it() {
+    shared::TWO.run(async |playground| {
+        let items: Vec<Value> =
+            (7001..).zip(DEPLOYMENTS).map(|(port, name)| workload("Deployment", name, port)).collect();
+        let list = json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
+        for member in [CANARY, WEST] {
+            member_kubectl(playground, member).apply_server_side(&list).await.unwrap();
+        }
+        let manifests = format!("manifests: [{}]", workload("ReplicaSet", "listed", 7000));
+        tokio::join!(crash_during_scale_up_fails(playground), async {
+            tokio::join!(
+                start_deployment(playground, "scaled"),
+                start_and_scale_up(playground, "replicaset", "listed", &manifests),
+            );
+            // This outlasts the grace period of the other two.
+            disruption_fails_at_the_deadline(playground).await;
+        });
+        on_canary(playground, "rollout restart deployment/scaled").await;
+        on_canary(playground, "delete pods -l app=listed --wait=false").await;
+        tokio::join!(recovers(playground, "deployment", "scaled"), recovers(playground, "replicaset", "listed"));
+
+        playground.kubectl().ok(&["delete", "csro", "--all"]).await.unwrap();
+        for member in [CANARY, WEST] {
+            let objects = ["deploy/scaled", "deploy/starved", "deploy/crashing", "replicaset/listed"];
+            kubectl_on(playground, member, &[&["delete", "-n", "shop"][..], &objects].concat()).await;
+        }
+    });
+}
+
+async fn crash_during_scale_up_fails(playground: &Playground) {
+    start_deployment(playground, "crashing").await;
+    let pods = on_canary(playground, "get pods -l app=crashing --field-selector=status.phase=Running -o name").await;
+    let container = json!({"name": "app", "image": "app", "imageID": "app", "ready": false, "restartCount": 0,
+                           "state": {"waiting": {"reason": "CrashLoopBackOff"}}});
+    let patch =
+        json!({"status": {"conditions": [{"type": "Ready", "status": "False"}], "containerStatuses": [container]}});
+    let pod = pods.lines().next().unwrap();
+    on_canary(playground, &format!("patch {pod} --subresource=status --type=merge -p {patch}")).await;
+    wait_for_describe(playground, "crashing", &["was unhealthy for 8s", "CrashLoopBackOff"]).await;
+    autoscale(playground, "deployment/crashing", 1).await;
+    wait_for_phase(playground, "crashing", Phase::RolledBack).await;
+}
+
+async fn disruption_fails_at_the_deadline(playground: &Playground) {
+    start_deployment(playground, "starved").await;
+    let patch = r#"{"spec": {"rolloutStrategy": {"progressDeadlineSeconds": 10}}}"#;
+    playground.kubectl().ok(&["patch", "csro", "starved", "--type=merge", "-p", patch]).await.unwrap();
+    wait_for_describe(playground, "starved", &["was disrupted for 10s"]).await;
+    autoscale(playground, "deployment/starved", 1).await;
+}
+
+async fn recovers(playground: &Playground, kind: &str, name: &str) {
+    wait_for_reason(playground, name, "MemberDisrupted").await;
+    autoscale(playground, &format!("{kind}/{name}"), 1).await;
+    wait_for_reason(playground, name, "Approval").await;
+    playground.plugin().ok(&["approve", name]).await.unwrap();
+    assert_eq!(wait_for_phase(playground, name, Phase::Succeeded).await.counts.failed, 0);
+    assert_eq!(on_canary(playground, &format!("get {kind}/{name} -o jsonpath={{.spec.replicas}}")).await, "1");
+}

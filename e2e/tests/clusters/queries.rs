@@ -1,0 +1,85 @@
+//! Queries beyond a plain rate: baselines, idle series, and MetricsQL behind a tenant's path.
+
+use axum::Router;
+use axum::extract::RawQuery;
+use axum::routing::post;
+use crds::Phase;
+use e2e::playground::Playground;
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use crate::common::gates::{manifest, run};
+use crate::common::{apply, assert_contains_all, shared, wait_for_reason};
+
+const ERRORS: &str = r#"http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code=~"5.."}"#;
+const METRICSQL: &str =
+    r#"histogram_share(0.25, sum by (vmrange) (increase(latency_seconds_bucket{cluster="{{cluster}}"}[{{window}}])))"#;
+
+#[test]
+fn rule_25_27_baselines_idle_series_and_dialects_are_measured() {
+    shared::TWO_WITH_PROMETHEUS.run(async |playground| {
+        tokio::join!(
+            baseline_by_offset_is_measured(playground),
+            failing_series_outweighs_idle_one(playground),
+            idle_series_does_not_block(playground),
+            metricsql_runs_once_the_source_declares_it(playground),
+            impossible_range_is_invalid(playground),
+        );
+    });
+}
+
+async fn baseline_by_offset_is_measured(playground: &Playground) {
+    let query = format!("sum(rate({ERRORS}[{{{{window}}}}])) - (sum(rate({ERRORS}[5m] offset 1d)) or vector(0))");
+    let manifest = manifest("baseline", "v2-e300", "", (&query, "value < 0.5"));
+    run(playground, "baseline", &manifest, Phase::RolledBack).await;
+}
+
+/// Returns a query for the error rate, and beside it the NaN of a route without requests.
+fn with_idle_route() -> String {
+    format!(r#"sum(rate({ERRORS}[{{{{window}}}}])) or label_replace(vector(0) / 0, "route", "/export", "", "")"#)
+}
+
+async fn failing_series_outweighs_idle_one(playground: &Playground) {
+    let manifest = manifest("idle-bad", "v2-e300", "", (&with_idle_route(), "max < 0.5"));
+    let status = run(playground, "idle-bad", &manifest, Phase::RolledBack).await;
+    assert_contains_all(&status.gate.unwrap().message, &["and 1 idle (NaN)"]);
+}
+
+async fn idle_series_does_not_block(playground: &Playground) {
+    let manifest = manifest("idle-good", "v2", "", (&with_idle_route(), "max < 0.5"));
+    run(playground, "idle-good", &manifest, Phase::Succeeded).await;
+}
+
+async fn metricsql_runs_once_the_source_declares_it(playground: &Playground) {
+    let manifest = manifest("dialect", "v2", "prometheus: {source: tenant}", (METRICSQL, "value > 0.95"));
+    apply(playground, &manifest).await;
+    let invalid = wait_for_reason(playground, "dialect", "Invalid").await;
+    assert_contains_all(&invalid.waiting_on.unwrap().message, &["histogram_share", "set queryLanguage"]);
+    let address = format!("{}/select/0:1/prometheus/api/v1/query?extra_label=team=shop", fake_victoria_metrics().await);
+    let source = json!({"name": "tenant", "address": address, "queryLanguage": "MetricsQL"});
+    playground.configure(|config| config["prometheus"]["sources"].as_array_mut().unwrap().push(source)).await.unwrap();
+    // The spec is unchanged, so only the reloaded configuration can make it valid.
+    wait_for_reason(playground, "dialect", "WorkloadMissing").await;
+    run(playground, "dialect", &manifest, Phase::Succeeded).await;
+}
+
+/// Starts a fake that has a series only for the tenant's unchanged query. Returns its host and port.
+async fn fake_victoria_metrics() -> String {
+    let respond = async |RawQuery(parameters): RawQuery, form: String| {
+        let is_expected = parameters.as_deref() == Some("extra_label=team%3Dshop")
+            && form.contains("query=histogram_share%280.25%2C+sum+by+%28vmrange%29");
+        let series = Vec::from_iter(is_expected.then(|| json!({"metric": {}, "value": [1, "0.99"]})));
+        json!({"status": "success", "isPartial": false, "data": {"resultType": "vector", "result": series}}).to_string()
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let router = Router::new().route("/select/0:1/prometheus/api/v1/query", post(respond));
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    address
+}
+
+async fn impossible_range_is_invalid(playground: &Playground) {
+    apply(playground, &manifest("too-long", "v2", "", (&format!("sum(rate({ERRORS}[1h]))"), "value < 1"))).await;
+    let invalid = wait_for_reason(playground, "too-long", "Invalid").await;
+    assert_contains_all(&invalid.waiting_on.unwrap().message, &["more than the 5s pause", "[{{window}}]"]);
+}

@@ -1,0 +1,157 @@
+//! A rollout that is deleted in the middle of a run and created again. The scenarios use separate objects and run
+//! concurrently.
+
+use crds::Phase;
+use e2e::playground::Playground;
+
+use crate::common::{
+    EAST, WEST, apply, kubectl_on, member_kubectl, rollout_of, shared, wait_for_output, wait_for_phase,
+    wait_for_reason, wait_for_status,
+};
+
+/// Updates both members and then stays in a pause.
+const UNFINISHED: &str = "{maxConcurrency: 2, canary: {steps: [{setWeight: 100, pause: 3600}]}}";
+/// Updates only the first member, and keeps a bad revision there for the rest of the test.
+const PATIENT: &str = "{progressDeadlineSeconds: 3600, canary: {steps: [{setWeight: 50}]}}";
+/// Updates only the first member, and soon rolls a bad revision back.
+const IMPATIENT: &str = "{progressDeadlineSeconds: 10, canary: {steps: [{setWeight: 50}]}}";
+const BAD: &str = "never-ready";
+
+#[test]
+fn rule_51_previous_state_survives_deletion_and_recreation() {
+    shared::TWO.run(async |playground| {
+        tokio::join!(
+            Box::pin(replaced_while_the_canary_runs_a_bad_image(playground)),
+            Box::pin(change_by_hand_in_between_is_kept(playground)),
+            Box::pin(fields_are_restored_under_another_name(playground)),
+            Box::pin(manifests_are_restored(playground, "again-same", "again-same")),
+            Box::pin(manifests_are_restored(playground, "again-old", "again-new")),
+            Box::pin(rule_30_revision_applied_by_hand_is_not_rolled_back(playground)),
+        );
+        playground.kubectl().ok(&["delete", "csro", "--all"]).await.unwrap();
+        for member in [EAST, WEST] {
+            kubectl_on(playground, member, &["-n", "shop", "delete", "deploy,cm", "-l", "test=again"]).await;
+            let retained = ["-n", "rollout-system", "delete", "cm", "-l", "rollout.example.com/retained-since"];
+            kubectl_on(playground, member, &retained).await;
+        }
+    });
+}
+
+async fn replaced_while_the_canary_runs_a_bad_image(playground: &Playground) {
+    let name = "again-image";
+    create_deployments(playground, name, "v1").await;
+    apply(playground, &rollout(name, &images(name, BAD), PATIENT)).await;
+    wait_for_tags(playground, name, [BAD, "v1"]).await;
+    for strategy in [PATIENT, IMPATIENT] {
+        replace(playground, name, &rollout(name, &images(name, BAD), strategy)).await;
+    }
+    wait_for_phase(playground, name, Phase::RolledBack).await;
+    wait_for_tags(playground, name, ["v1", "v1"]).await;
+}
+
+async fn change_by_hand_in_between_is_kept(playground: &Playground) {
+    let name = "again-edited";
+    create_deployments(playground, name, "v1").await;
+    run_and_delete(playground, name, &images(name, "v2")).await;
+    for member in [EAST, WEST] {
+        let (workload, image) = (format!("deploy/{name}"), format!("app={}", image("hotfix")));
+        kubectl_on(playground, member, &["-n", "shop", "set", "image", &workload, &image]).await;
+    }
+    apply(playground, &rollout(name, &images(name, BAD), IMPATIENT)).await;
+    wait_for_phase(playground, name, Phase::RolledBack).await;
+    wait_for_tags(playground, name, ["hotfix", "hotfix"]).await;
+}
+
+/// The second member is restored too, although only the deleted rollout updated it.
+async fn fields_are_restored_under_another_name(playground: &Playground) {
+    let name = "again-fields";
+    let fields = |tag: &str| {
+        let set = format!("[{{path: 'spec.template.spec.containers[name=app].image', value: '{}'}}]", image(tag));
+        format!("workload: {{kind: Deployment, namespace: shop, name: {name}, set: {set}}}")
+    };
+    create_deployments(playground, name, "v1").await;
+    run_and_delete(playground, name, &fields("v2")).await;
+    apply(playground, &rollout("again-renamed", &fields(BAD), IMPATIENT)).await;
+    wait_for_phase(playground, "again-renamed", Phase::RolledBack).await;
+    wait_for_tags(playground, name, ["v1", "v1"]).await;
+}
+
+/// The unfinished run creates one `ConfigMap` and prunes another. The next rollout lists neither.
+async fn manifests_are_restored(playground: &Playground, name: &str, next_name: &str) {
+    let manifests = |tag: &str| {
+        let metadata = format!("{{namespace: shop, name: {name}-{tag}, labels: {{test: again, of: {name}}}}}");
+        format!("manifests: [{}, {{apiVersion: v1, kind: ConfigMap, metadata: {metadata}}}]", deployment(name, tag))
+    };
+    let selector = format!("of={name}");
+    let config_maps = ["-n", "shop", "get", "cm", "-l", &selector, "-o", "jsonpath={.items[*].metadata.name}"];
+    apply(playground, &rollout(name, &manifests("v1"), "{maxConcurrency: 2, canary: {steps: [{setWeight: 100}]}}"))
+        .await;
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+    run_and_delete(playground, name, &manifests("v2")).await;
+    wait_for_output(&member_kubectl(playground, WEST), &config_maps, &format!("{name}-v2")).await;
+    apply(playground, &rollout(next_name, &manifests(BAD), IMPATIENT)).await;
+    wait_for_phase(playground, next_name, Phase::RolledBack).await;
+    wait_for_tags(playground, name, ["v1", "v1"]).await;
+    for member in [EAST, WEST] {
+        assert_eq!(kubectl_on(playground, member, &config_maps).await, format!("{name}-v1"), "{member}");
+    }
+}
+
+async fn rule_30_revision_applied_by_hand_is_not_rolled_back(playground: &Playground) {
+    let name = "again-by-hand";
+    create_deployments(playground, name, BAD).await;
+    apply(playground, &rollout(name, &format!("manifests: [{}]", deployment(name, BAD)), IMPATIENT)).await;
+    let status = wait_for_reason(playground, name, "RollbackIncomplete").await;
+    assert_eq!((status.phase, status.counts.rolled_back), (Some(Phase::Failed), 0));
+    assert!(status.waiting_on.unwrap().message.contains("already running before the run"));
+}
+
+/// Updates both members, and deletes the rollout before its run succeeds.
+async fn run_and_delete(playground: &Playground, name: &str, payload: &str) {
+    apply(playground, &rollout(name, payload, UNFINISHED)).await;
+    wait_for_status(playground, name, "to pause", |status| status.phase == Some(Phase::Verifying)).await;
+    playground.kubectl().ok(&["delete", "csro", name]).await.unwrap();
+}
+
+async fn replace(playground: &Playground, name: &str, manifest: &str) {
+    let file = playground.dir().join(format!("{name}.yaml"));
+    std::fs::write(&file, manifest).unwrap();
+    playground.kubectl().ok(&["replace", "--force", "-f", file.to_str().unwrap()]).await.unwrap();
+}
+
+fn rollout(name: &str, payload: &str, strategy: &str) -> String {
+    rollout_of(name, &format!("targetClusters: [{EAST}, {WEST}]"), payload, strategy)
+}
+
+fn image(tag: &str) -> String {
+    format!("registry.example.com/again:{tag}")
+}
+
+fn images(name: &str, tag: &str) -> String {
+    format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {{app: '{}'}}}}", image(tag))
+}
+
+fn deployment(name: &str, tag: &str) -> String {
+    let labels = serde_json::json!({"app": name});
+    let containers = serde_json::json!([{"name": "app", "image": image(tag)}]);
+    let template = serde_json::json!({"metadata": {"labels": labels}, "spec": {"containers": containers}});
+    serde_json::json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"namespace": "shop", "name": name, "labels": {"test": "again"}},
+        "spec": {"selector": {"matchLabels": labels}, "template": template},
+    })
+    .to_string()
+}
+
+async fn create_deployments(playground: &Playground, name: &str, tag: &str) {
+    for member in [EAST, WEST] {
+        member_kubectl(playground, member).apply_unvalidated(&deployment(name, tag)).await.unwrap();
+    }
+}
+
+async fn wait_for_tags(playground: &Playground, name: &str, tags: [&str; 2]) {
+    let get = ["-n", "shop", "get", "deploy", name, "-o", "jsonpath={.spec.template.spec.containers[0].image}"];
+    for (member, tag) in [EAST, WEST].into_iter().zip(tags) {
+        wait_for_output(&member_kubectl(playground, member), &get, &image(tag)).await;
+    }
+}

@@ -1,0 +1,50 @@
+//! Findings that do not hold a run but may make its gate blind. The status and `plan` show the same warnings.
+
+use std::collections::BTreeMap;
+
+use crds::Verdict;
+
+use super::preflight::SERIES;
+use crate::common::format;
+use crate::{Gate, Inputs, QueryRanges, Run, Sample, Samples, Step};
+
+/// The maximum number of warnings, as set by the status schema.
+const MAX_WARNINGS: usize = 8;
+/// The maximum length of a quoted query, which leaves room for the rest of a message.
+const MAX_QUERY_CHARS: usize = 400;
+
+/// Describes the result of a preflight on these members, quoting the query of the first.
+pub(crate) fn describe_preflight(members: &[&str], sample: &Sample) -> String {
+    let quote = |query: &String| format!(" (query: {})", format::truncate_middle(query, MAX_QUERY_CHARS));
+    let query = sample.queries.first().map(quote).unwrap_or_default();
+    format!("on {}: {}{query}", format::named_clusters(members), sample.detail)
+}
+
+/// Returns a warning if a default query cannot pass in time (rule 25). A rollout's own query would be invalid instead.
+fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
+    let (pause, total) = Step::pause_bounds(&run.strategy.steps, run.strategy.soak_seconds)?;
+    let mut queries = gate.metrics.iter().flat_map(|metric| metric.rule.templates());
+    let problem =
+        queries.find_map(|query| QueryRanges::of(query).problem(pause.max(gate.schedule.max_pause_seconds), total))?;
+    Some(format!("A query in gates.successRate of the controller configuration {problem}."))
+}
+
+/// Returns the warnings about the run's gate, given the `samples` of its preflights.
+pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Vec<String> {
+    let Some(gate) = run.gating.gate.as_ref().filter(|gate| run.measures_from(0, gate)) else { return Vec::new() };
+    let mut warnings = gate.alerts.as_ref().map(|rule| rule.warnings(inputs)).unwrap_or_default();
+    warnings.extend(range_warning(run, gate));
+    let mut empty: BTreeMap<&str, (Vec<&str>, &Sample)> = BTreeMap::new();
+    for (key, sample) in samples.iter() {
+        if key.metric == SERIES && sample.gate.run == run.number && sample.verdict == Verdict::NoData {
+            empty.entry(&sample.detail).or_insert((Vec::new(), sample)).0.extend(key.member.as_deref());
+        }
+    }
+    warnings.extend(empty.values().map(|(members, sample)| {
+        format!(
+            "The preflight found no series {}. Unless the revision adds them, the gate has no data, or passes on a fallback such as \"or vector(0)\". Check the metric name and the labels.",
+            describe_preflight(members, sample)
+        )
+    }));
+    warnings.iter().take(MAX_WARNINGS).map(|text| format::truncate_middle(text, format::MAX_MESSAGE_CHARS)).collect()
+}

@@ -1,0 +1,163 @@
+//! Passes the members' previous states from a deleted rollout to the next rollout of the same objects (rule 51).
+//!
+//! To the next rollout, such a member looks like one that a superseded run updated. The only difference is that anyone
+//! may have changed the member in between, so its agent verifies the state before using it.
+
+use std::collections::BTreeSet;
+
+use crds::{
+    DeletedRollout, Fence, Inherited, PreviousState, ReportOutcome, RolloutAssignmentSpec, Scopes, WorkloadObservation,
+};
+
+use super::draft::Draft;
+use crate::common::format;
+use crate::model::campaign::CampaignKind;
+use crate::model::claims::targets_of;
+use crate::model::decision::{Command, EventKind};
+use crate::progress::reports::rollback_report;
+use crate::progress::rollback::convert_to_rollback;
+use crate::{MemberRecord, MemberStage, PayloadKind, RetainedState, Run, Stage, UpdateStatus};
+
+/// The maximum number of deleted rollouts in [`Inherited::rollouts`], as set by the schema. A rollout is added to an
+/// existing list only if it was deleted before its agent reported.
+const MAX_ORIGINS: usize = 8;
+
+/// Retains the previous state of a member of a deleted rollout, unless its run succeeded or it has rolled back.
+/// Returns whether the member has such a state. If the transaction is full, `has_more` is set instead.
+pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
+    let Some(state) = state_to_retain(draft, name) else { return false };
+    if draft.reserve_member(name) {
+        let uid = draft.state.header.uid.clone();
+        draft.push_command(Command::SetRetained { uid, member: name.to_owned(), state: Some(Box::new(state)) });
+        if let Some(record) = draft.record_mut(name) {
+            record.forget_previous();
+        }
+    }
+    true
+}
+
+fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
+    let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
+    let is_unsettled = match record.stage {
+        MemberStage::RolledBack { .. } => false,
+        stage => stage.has_pending_rollback() || record.run > header.settled_run,
+    };
+    if !is_unsettled || record.updated == UpdateStatus::No {
+        return None;
+    }
+    let mut origin = record
+        .inherited
+        .clone()
+        .unwrap_or(Inherited { applied: record.updated == UpdateStatus::Yes, ..Inherited::default() });
+    if record.inherited.is_none() || record.assigned_at != 0 || record.stage.is_rollback_assigned() {
+        let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
+        origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
+        origin.rollouts.truncate(MAX_ORIGINS);
+    }
+    origin.containers = record.containers.iter().cloned().collect();
+    Some(RetainedState {
+        since: draft.inputs.now,
+        targets: targets_of(&run.payload).into_iter().collect(),
+        binding_serial: draft.inputs.binding(name)?.serial,
+        kind: PayloadKind::of(&run.payload.content),
+        previous: record.previous.clone()?,
+        origin,
+    })
+}
+
+/// Takes over the retained states of a campaign's members, in all waves, so that a rollback includes them.
+///
+/// A state that the rollout cannot use is deleted too, because the rollout is about to change the member.
+pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind) {
+    let Some(campaign) = draft.state.campaign(kind).filter(|_| !draft.inputs.claims.retained.is_empty()).cloned()
+    else {
+        return;
+    };
+    if campaign.run.is_finished() && campaign.run.stage != Stage::Succeeded {
+        return;
+    }
+    let retained = draft.inputs.claims.retained.for_targets(&targets_of(&campaign.run.payload));
+    let mut planned: BTreeSet<&String> = campaign.members.iter().collect();
+    let mut heirs = Vec::new();
+    for (uid, members) in retained.newest_first() {
+        // A member that is already part of this transaction may have no operation left.
+        for (name, state) in members.iter().filter(|(name, _)| planned.remove(name)) {
+            draft.has_more = true;
+            if draft.changed_members.contains(name) || !draft.reserve_member(name) {
+                continue;
+            }
+            draft.push_command(Command::SetRetained { uid: uid.clone(), member: name.clone(), state: None });
+            if can_inherit(draft, &campaign.run, name, state) {
+                draft.update_record(kind, name, |record| inherit(record, &campaign.run, state));
+                heirs.push(name.clone());
+            }
+        }
+    }
+    if !heirs.is_empty() {
+        let message = format!(
+            "Previous state inherited from a deleted rollout on {}. A rollback restores it unless the objects have been changed since.",
+            format::named_clusters(&heirs)
+        );
+        draft.emit_event(EventKind::Normal, "PreviousStateInherited", &message);
+    }
+}
+
+fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) -> bool {
+    let is_untouched = |record: &MemberRecord| {
+        record.updated == UpdateStatus::No && matches!(record.stage, MemberStage::Planned | MemberStage::Withdrawing)
+    };
+    let is_same_cluster = draft.inputs.binding(name).is_some_and(|binding| binding.serial == state.binding_serial);
+    is_same_cluster
+        && state.kind == PayloadKind::of(&run.payload.content)
+        && draft.state.members.get(name).is_none_or(is_untouched)
+}
+
+fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
+    let manifests = run.payload.manifests().into_iter().flat_map(|manifests| &manifests.objects);
+    let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
+    record.inherited = Some(Inherited { scopes: Scopes::from_objects(&objects), ..state.origin.clone() });
+    record.previous = Some(state.previous.clone());
+    record.containers = state.origin.containers.iter().cloned().collect();
+    record.updated = UpdateStatus::Yes;
+}
+
+/// Discards an inherited previous state unless the agent's observation confirms it.
+pub(super) fn verify_inherited(record: &mut MemberRecord, observed: &WorkloadObservation) {
+    if record.inherited.is_some() && !observed.inherits_previous {
+        record.forget_previous();
+    }
+    // For containers that no rollout has assigned, the live image is the previous one.
+    if let Some(previous) = record.previous.as_mut().filter(|_| record.inherited.is_some()) {
+        let unassigned = observed.images.iter().filter(|(container, _)| !record.containers.contains(*container));
+        previous.images.extend(unassigned.map(|(container, image)| (container.clone(), image.clone())));
+    }
+}
+
+/// Makes the live images the previous state of a member that refused to roll back to an inherited state, because its
+/// workload was changed in between. The rollback is assigned again and then changes nothing.
+pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) {
+    let Some((assignment, report)) = rollback_report(name, draft.inputs) else { return };
+    let Some(observed) = report.workload.as_ref().filter(|_| report.outcome == ReportOutcome::PreviousChanged) else {
+        return;
+    };
+    // The withdrawal must be the member's only assignment in this decision.
+    let is_withdrawing = draft.state.header.deleting && draft.state.rolling_back_run().is_none();
+    if is_withdrawing || !draft.reserve_or_postpone(name) {
+        return;
+    }
+    let since = draft.inputs.now;
+    let Some(record) = draft.record_mut(name) else { return };
+    let previous = PreviousState::from_observation(observed, &assignment.spec.revision);
+    (record.previous, record.inherited) = (Some(previous.clone()), None);
+    if record.stage != MemberStage::Deferred {
+        record.stage = MemberStage::RollingBack { since };
+    }
+    let mut spec = RolloutAssignmentSpec {
+        fence: Fence::default(),
+        previous: Some(previous.clone()),
+        inherited: None,
+        ..assignment.spec.clone()
+    };
+    convert_to_rollback(&mut spec, record, &previous);
+    draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(spec) });
+}

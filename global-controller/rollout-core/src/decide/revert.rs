@@ -1,0 +1,79 @@
+//! Handles a spec that returns to the accepted revision before a later run has succeeded (rule 52).
+//!
+//! ```text
+//! run N:   progressing ─▶ RollingBack ─▶ RolledBack            the usual rollback, without a quarantine
+//! run N+1: restoring: members that ran the revision before ─▶ Succeeded ─▶ the usual catch-up of all others
+//! ```
+//!
+//! A rollback restores each member's previous state, which need not be the accepted revision. The restoring run
+//! therefore confirms the revision on every member.
+
+use crds::{FailureTolerance, IntOrPercent, RollbackMode};
+
+use super::build_assignment::has_run_content;
+use super::draft::Draft;
+use crate::model::campaign::CampaignKind;
+use crate::model::decision::EventKind;
+use crate::planning::waves::raise_limits;
+use crate::{Campaign, FailureRules, Payload, RollbackCheck, Rollout, Run, Stage, Strategy};
+
+/// Rolls back the latest run if the spec has returned to the accepted revision and members may still run the later one.
+pub(super) fn roll_back_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
+    // A stale watch may show the spec from before the run.
+    let is_revert = |payload: &&Payload| draft.inputs.hub_fresh && draft.state.is_revert(&payload.revision);
+    let Some(accepted) = rollout.payload.as_ref().filter(is_revert) else { return };
+    let is_quarantined = draft.state.run().is_some_and(|run| draft.state.header.quarantine.contains(&run.revision));
+    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|run| !run.is_rolled_back()) else { return };
+    (run.stage, run.finished_at, run.retry) = (Stage::RollingBack, None, false);
+    // A run that failed with `rollback.scope: Member` stays a failure.
+    run.failure.reverted = !is_quarantined;
+    let message = format!(
+        "Spec reverted to accepted revision {}. Rolling back all clusters that run {} (revision {}) updated.",
+        accepted.revision.short(),
+        run.number,
+        run.revision.short()
+    );
+    draft.state.catch_up = None;
+    draft.emit_event(EventKind::Normal, "RevertStarted", &message);
+}
+
+/// Returns the restoring run for a reverted spec. Its only wave has the `members` that ran the payload before.
+///
+/// Returns `None` if the payload is not a revert or no member ran it. It then needs the steps like any other payload.
+pub(super) fn restoring_campaign(
+    draft: &Draft<'_>,
+    rollout: &Rollout,
+    payload: &Payload,
+    members: &[String],
+) -> Option<Campaign> {
+    if !draft.state.is_revert(&payload.revision) {
+        return None;
+    }
+    let mut run = Run {
+        restoring: true,
+        step: rollout.steps.len(),
+        changed_members: true,
+        rollback_check: RollbackCheck::Waived,
+        strategy: Strategy::of(rollout),
+        ..Run::new(draft.state.header.runs_started + 1, payload.clone(), draft.inputs.now)
+    };
+    (run.strategy.failure_rules, run.strategy.max_concurrency) = limits_for(&run, rollout);
+    let (mut ordered, others): (Vec<String>, Vec<String>) =
+        members.iter().cloned().partition(|name| has_run_content(draft, &run, name));
+    let wave_end = ordered.len();
+    ordered.extend(others);
+    raise_limits(&mut run, wave_end);
+    (wave_end > 0).then(|| Campaign { wave_end, ..Campaign::new(run, ordered) })
+}
+
+/// Returns the failure rules and `maxConcurrency` of a run.
+///
+/// A restoring run is as fast as a rollback. It waits for an unhealthy member instead of failing, because there is no
+/// better state to roll back to, and a failure would quarantine the accepted revision.
+pub(super) fn limits_for(run: &Run, rollout: &Rollout) -> (FailureRules, IntOrPercent) {
+    if !run.is_restoring() {
+        return (rollout.failures, rollout.max_concurrency);
+    }
+    let rules = FailureRules { mode: RollbackMode::Manual, tolerance: FailureTolerance::Soft, ..rollout.failures };
+    (rules, rules.rollback_concurrency)
+}

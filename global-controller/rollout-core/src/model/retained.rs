@@ -1,0 +1,108 @@
+//! The previous states that outlive a rollout which was deleted before its run succeeded or was rolled back (rule 51).
+
+use std::collections::BTreeSet;
+
+use crds::{Content, Inherited, PreviousState};
+use serde::{Deserialize, Serialize};
+
+use crate::{Map, Millis, Target};
+
+/// How long a previous state is retained. A week covers a weekend between an uninstall and the next install, and a
+/// revision that has run for longer is unlikely to be the one that a user wants to leave.
+const RETENTION_MILLIS: Millis = 7 * 86_400_000;
+/// The maximum number of deleted rollouts whose previous states are retained. Every decision scans this many entries.
+const MAX_RETAINED_ROLLOUTS: usize = 256;
+
+/// The previous state of one member, as a deleted rollout left it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RetainedState {
+    /// The time of the deletion.
+    pub since: Millis,
+    /// The objects of the deleted rollout. The next rollout that claims one of them inherits the state.
+    pub targets: BTreeSet<Target>,
+    /// The serial number of the member's binding. The state is void once the member is bound to another cluster.
+    pub binding_serial: i64,
+    /// The kind of payload. Only a rollout with the same kind can restore the state.
+    pub kind: PayloadKind,
+    /// The previous state.
+    pub previous: PreviousState,
+    /// What the agent needs to verify the state. The inheriting rollout fills in its scopes.
+    pub origin: Inherited,
+}
+
+/// The kind of a payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PayloadKind {
+    /// The images of an `apps/v1` workload.
+    Images,
+    /// Fields of one object.
+    Fields,
+    /// Whole objects.
+    Manifests,
+}
+
+impl PayloadKind {
+    pub(crate) fn of(content: &Content) -> Self {
+        match content {
+            Content::Images(_) => Self::Images,
+            Content::Fields(_) => Self::Fields,
+            Content::Manifests(_) => Self::Manifests,
+        }
+    }
+}
+
+/// The retained states, by the UID of the deleted rollout and by member. Cloning is O(1).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct RetainedStates(pub(crate) Map<Map<RetainedState>>);
+
+impl RetainedStates {
+    /// Returns whether nothing is retained.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Stores a member's state, or removes it if `state` is `None`.
+    pub fn set(&mut self, uid: &str, member: &str, state: Option<RetainedState>) {
+        let mut members = self.0.get(uid).cloned().unwrap_or_default();
+        match state {
+            Some(state) => members.insert(member.to_owned(), state),
+            None => drop(members.remove(member)),
+        }
+        if members.is_empty() {
+            self.0.remove(uid);
+        } else {
+            self.0.insert(uid.to_owned(), members);
+        }
+    }
+
+    /// Returns the states of the deleted rollouts that changed one of `targets`.
+    #[must_use]
+    pub fn for_targets(&self, targets: &[Target]) -> Self {
+        let overlaps = |state: &RetainedState| targets.iter().any(|target| state.targets.contains(target));
+        // All members of a rollout have the same targets.
+        let found = self.0.iter().filter(|(_, members)| members.values().next().is_some_and(overlaps));
+        Self(found.map(|(uid, members)| (uid.clone(), members.clone())).collect())
+    }
+
+    /// Returns the UID and member of each state that is too old, or beyond the limit on rollouts.
+    pub fn expired(&self, now: Millis) -> impl Iterator<Item = (&String, &String)> {
+        let rollouts = self.newest_first().into_iter().enumerate();
+        rollouts.flat_map(move |(rank, (uid, members))| {
+            let is_expired = rank >= MAX_RETAINED_ROLLOUTS || deleted_at(members) + RETENTION_MILLIS <= now;
+            members.keys().take(if is_expired { usize::MAX } else { 0 }).map(move |member| (uid, member))
+        })
+    }
+
+    /// Returns the UID and the states of each rollout, most recently deleted first.
+    pub(crate) fn newest_first(&self) -> Vec<(&String, &Map<RetainedState>)> {
+        let mut rollouts: Vec<_> = self.0.iter().collect();
+        rollouts.sort_by_key(|(_, members)| std::cmp::Reverse(deleted_at(members)));
+        rollouts
+    }
+}
+
+fn deleted_at(members: &Map<RetainedState>) -> Millis {
+    members.values().next().map_or(0, |state| state.since)
+}

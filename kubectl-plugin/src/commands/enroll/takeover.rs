@@ -1,0 +1,89 @@
+//! Keeps `enroll` from giving the name or the Secret of one cluster to another. Two kubeconfigs often have the same
+//! context name, so a wrong `--member-context` is easy to miss.
+
+use anyhow::{Context as _, Result, bail};
+use crds::{BINDING_ANNOTATION, Binding, KUBECONFIG_KEY, MemberCluster, REMOTE_AGENT_NAMESPACE};
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use rollout_client::{HubClient, with_timeout};
+use serde_json::Value;
+
+use crate::arguments::Connection;
+use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
+use crate::output::sanitize_line;
+
+/// The maximum size of a Secret, in bytes.
+const MAX_SECRET_BYTES: usize = 1024 * 1024;
+
+/// What is known about the cluster that has a name now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NameHolder {
+    /// The name is free, or belongs to the cluster that is enrolled.
+    NoOtherCluster,
+    /// A member has the name, but one of the two cluster IDs is unknown.
+    Unknown,
+}
+
+/// Fails if the member `name` is bound to another cluster than the one behind `member_access`.
+pub(super) async fn check_name(hub: &HubClient, member_access: &Connection, name: &str) -> Result<NameHolder> {
+    let Some(member) = with_timeout(Api::<MemberCluster>::all(hub.client()).get_opt(name)).await? else {
+        return Ok(NameHolder::NoOtherCluster);
+    };
+    // `rebind` writes the annotation, and the status follows.
+    let requested =
+        member.annotations().get(BINDING_ANNOTATION).and_then(|value| Binding::from_annotation(name, value));
+    let bound =
+        requested.map(|(binding, _)| binding.cluster_id).or_else(|| member.status?.cluster_id).unwrap_or_default();
+    let get = ["get", "namespace", "kube-system", "--output=jsonpath={.metadata.uid}"];
+    let output = kubectl(member_access).args(get).output().await.context(KUBECTL_NOT_FOUND)?;
+    let actual = sanitize_line(&String::from_utf8_lossy(check_output(&output).unwrap_or_default()));
+    if bound.is_empty() || actual.is_empty() {
+        return Ok(NameHolder::Unknown);
+    }
+    if bound != actual {
+        bail!(
+            "member {name} is cluster ID {}, but the kubeconfig leads to cluster ID {actual}; nothing was changed. Choose \
+            another name. If the cluster was rebuilt, first run: kubectl clusterrollout rebind {name} --cluster-id {actual}",
+            sanitize_line(&bound)
+        );
+    }
+    Ok(NameHolder::NoOtherCluster)
+}
+
+/// Fails if another member uses the Secret, or if the Secret may lead to another cluster than the entry `cluster`.
+pub(super) async fn check_secret(
+    hub: &HubClient,
+    name: &str,
+    holder: NameHolder,
+    secret: &str,
+    cluster: &Value,
+) -> Result<()> {
+    let members = with_timeout(Api::<MemberCluster>::all(hub.client()).list(&ListParams::default())).await;
+    let uses_secret = |member: &MemberCluster| {
+        member.spec.connection.kubeconfig.as_ref().is_some_and(|source| source.secret_ref.name == secret)
+    };
+    // Enrolling requires neither listing members nor reading Secrets.
+    let users: Vec<String> =
+        members.iter().flatten().filter(|member| uses_secret(member)).map(MemberCluster::name_any).collect();
+    if let Some(other) = users.iter().find(|user| *user != name) {
+        bail!(
+            "Secret {REMOTE_AGENT_NAMESPACE}/{secret} belongs to member {other}; nothing was changed. Choose another name"
+        );
+    }
+    let secrets: Api<Secret> = Api::namespaced(hub.client(), REMOTE_AGENT_NAMESPACE);
+    let stored = with_timeout(secrets.get(secret)).await.ok().and_then(|found| found.data?.remove(KUBECONFIG_KEY));
+    let stored = stored.and_then(|text| kubeconfig::parse(&text.0, MAX_SECRET_BYTES).ok());
+    let Some(stored) = stored.filter(|_| holder == NameHolder::Unknown) else { return Ok(()) };
+    let is_same = |old: &kube::config::Cluster| {
+        old.server.as_deref() == cluster["server"].as_str()
+            && old.certificate_authority_data.as_deref() == cluster["certificate-authority-data"].as_str()
+    };
+    if !stored.clusters.iter().filter_map(|entry| entry.cluster.as_ref()).any(is_same) {
+        bail!(
+            "the kubeconfig of member {name} has another server or CA; nothing was changed. Choose another name. To replace \
+            the kubeconfig, first run: kubectl --namespace {REMOTE_AGENT_NAMESPACE} delete secret {secret}"
+        );
+    }
+    Ok(())
+}
