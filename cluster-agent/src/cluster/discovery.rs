@@ -29,6 +29,8 @@ pub struct Kind {
     pub resource: ApiResource,
     /// True if the kind is namespaced.
     pub is_namespaced: bool,
+    /// True if the kind has a status subresource.
+    pub has_status: bool,
     /// The path of the replica count.
     pub replicas: ReplicasPath,
 }
@@ -78,7 +80,9 @@ impl DiscoveryCache {
             None => None,
             Some((resource, capabilities)) => {
                 let replicas = replicas(client, &resource, &capabilities).await?;
-                Some(Kind { resource, is_namespaced: capabilities.scope == Scope::Namespaced, replicas })
+                let has_status =
+                    capabilities.subresources.iter().any(|(subresource, _)| subresource.plural == "status");
+                Some(Kind { resource, is_namespaced: capabilities.scope == Scope::Namespaced, has_status, replicas })
             }
         };
         let mut cache = self.0.lock();
@@ -129,8 +133,12 @@ mod tests {
     #[test]
     fn namespace_must_match_kind_scope() {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "ConfigMap"));
-        let kind =
-            |is_namespaced| Kind { resource: resource.clone(), is_namespaced, replicas: ReplicasPath::default() };
+        let kind = |is_namespaced| Kind {
+            resource: resource.clone(),
+            is_namespaced,
+            has_status: false,
+            replicas: ReplicasPath::default(),
+        };
         let (with, without) = (config_map_ref("a"), ObjectRef { namespace: String::new(), ..config_map_ref("a") });
         assert_eq!((kind(true).check_scope(&with), kind(false).check_scope(&without)), (None, None));
         let message = kind(true).check_scope(&without).unwrap_or_default();

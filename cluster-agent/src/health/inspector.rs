@@ -17,6 +17,7 @@ use super::readiness::rules::builtin::class_if_awaiting_consumer;
 use super::readiness::{self, Readiness, items_at, string_at};
 use super::suspension::is_suspended;
 use super::{flux, health, nodes};
+use crate::cluster::discovery::Kind;
 use crate::cluster::objects::is_terminating;
 use crate::cluster::workload::Workload;
 use crate::cluster::{Error, call};
@@ -24,6 +25,9 @@ use crate::common::clock::now;
 
 /// Grace period after a change during which an unready object is not diagnosed.
 const GRACE_MILLIS: i64 = 5_000;
+/// How long a controller has to report the first conditions of a new custom resource. The wait is short because some
+/// kinds, such as those of Istio, have a status subresource that nothing writes.
+const FIRST_STATUS_MILLIS: i64 = 10_000;
 
 /// Assesses the health of live workloads and objects.
 pub struct Inspector {
@@ -47,7 +51,7 @@ impl Inspector {
     }
 
     /// Assesses an object with the built-in rules. For a `DaemonSet`, unusable nodes are excluded.
-    pub async fn assess_object(&self, value: Value) -> Result<LiveObject, Error> {
+    pub async fn assess_object(&self, value: Value, kind: &Kind) -> Result<LiveObject, Error> {
         let namespace = string_at(&value, "/metadata/namespace");
         let workload = match Workload::from_json(&value) {
             Some(workload) => Some(self.inspect_workload(namespace, workload).await?),
@@ -55,10 +59,8 @@ impl Inspector {
         };
         let health = workload.map(|workload| health(&workload));
         let mut readiness = readiness::readiness_of(&value, health.as_ref());
-        let is_new = last_write_time(&value, false)
-            .is_some_and(|time| time.as_millisecond() + GRACE_MILLIS > now().0.as_millisecond());
-        if readiness == Readiness::Ready && is_new && readiness::has_unversioned_conditions(&value) {
-            readiness = Readiness::InProgress("waiting for the controller to observe the change".to_owned());
+        if kind.has_status || readiness == Readiness::Ready {
+            readiness = wait_for_controller(&value, readiness);
         }
         if readiness == Readiness::Ready && flux::is_source(&value) {
             readiness = flux::assess_consumers(&value, &flux::list_consumers(&self.client, &value).await?);
@@ -116,6 +118,24 @@ impl Inspector {
     }
 }
 
+/// Replaces a passing `readiness` with `InProgress` while the controller of a custom resource may not have reacted yet
+/// to its creation or its last change.
+fn wait_for_controller(object: &Value, readiness: Readiness) -> Readiness {
+    let (since, wait_millis) = match readiness {
+        Readiness::Ready if readiness::has_unversioned_conditions(object) => {
+            (last_write_time(object, false), GRACE_MILLIS)
+        }
+        Readiness::Unchecked if readiness::is_custom_resource(object) => {
+            (string_at(object, "/metadata/creationTimestamp").parse::<Timestamp>().ok(), FIRST_STATUS_MILLIS)
+        }
+        _ => return readiness,
+    };
+    if since.is_some_and(|time| time.as_millisecond() + wait_millis > now().0.as_millisecond()) {
+        return Readiness::InProgress("waiting for the controller to observe the change".to_owned());
+    }
+    readiness
+}
+
 /// Returns an object's pod selector, if any. A Service's selector has a different form and selects pods that it does
 /// not own.
 pub(super) fn pod_selector(object: &Value) -> Option<LabelSelector> {
@@ -153,7 +173,7 @@ pub async fn apply_readiness_overrides<'a>(
         if let Some(check) = HealthCheckExpr::find(checks, object)
             && let Some(readiness) = evaluate_health_check(&mut runner, check, &mut live.value).await
         {
-            live.readiness = readiness;
+            live.readiness = wait_for_controller(&live.value, readiness);
         }
         let is_intentional = manifest_of(object).is_some_and(is_suspended) && is_suspended(&live.value);
         let is_waiting = matches!(live.readiness, Readiness::InProgress(_) | Readiness::Held(_));

@@ -96,3 +96,28 @@ fn cause_is_not_repeated() {
     assert_eq!(with_cause.message(), Some("load balancer has no address; SyncLoadBalancerFailed: no quota"));
     assert_eq!(with_cause.clone().with_cause("no quota"), with_cause);
 }
+
+#[test]
+fn rule_19_new_custom_resource_waits_for_its_first_status() {
+    let (recent, old) = (now().0.to_string(), "2020-01-01T00:00:00Z");
+    for (api_version, created, passes) in
+        [("example.com/v1", recent.as_str(), false), ("example.com/v1", old, true), ("batch/v1", recent.as_str(), true)]
+    {
+        let object = json!({"apiVersion": api_version, "metadata": {"creationTimestamp": created}});
+        assert_eq!(wait_for_controller(&object, Readiness::Unchecked).is_ready_or_unchecked(), passes, "{object}");
+    }
+}
+
+#[test]
+fn rule_19_health_check_does_not_pass_on_conditions_from_before_the_change() {
+    let checks: Vec<HealthCheckExpr> =
+        crds::yaml::from_str("[{apiVersion: example.com/v1, kind: Widget, current: 'true'}]").unwrap();
+    for (changed, passes) in [("2999-01-01T00:00:00Z", false), ("2020-01-01T00:00:00Z", true)] {
+        let object = json!({
+            "apiVersion": "example.com/v1", "kind": "Widget",
+            "metadata": {"generation": 2, "managedFields": [{"time": changed}]},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+        });
+        assert_eq!(assess("{}", &object.to_string(), &checks).is_ready_or_unchecked(), passes, "{changed}");
+    }
+}

@@ -14,14 +14,18 @@ use crate::cluster::objects::is_terminating;
 /// Returns true if a custom resource was modified and its conditions have no `observedGeneration`, so they may be
 /// stale. Built-in kinds either report it or are assessed differently.
 pub(crate) fn has_unversioned_conditions(object: &Value) -> bool {
-    let group = string_at(object, "/apiVersion").rsplit_once('/').map_or("", |(group, _)| group);
     let mut conditions = items_at(object, "/status/conditions").peekable();
-    group.contains('.')
-        && !group.ends_with(".k8s.io")
+    is_custom_resource(object)
         && integer_at(object, "/metadata/generation", 0) > 1
         && object.pointer("/status/observedGeneration").is_none()
         && conditions.peek().is_some()
         && conditions.all(|item| item.get("observedGeneration").is_none())
+}
+
+/// Returns true if the object's API group does not belong to Kubernetes.
+pub(crate) fn is_custom_resource(object: &Value) -> bool {
+    let group = string_at(object, "/apiVersion").rsplit_once('/').map_or("", |(group, _)| group);
+    group.contains('.') && !group.ends_with(".k8s.io")
 }
 
 /// The readiness of an object.

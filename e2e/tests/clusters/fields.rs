@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::{
-    CANARY, WEST, apply, eventually, member_kubectl, rollout_of, shared, wait_for_phase, wait_for_reason,
-    wait_for_status,
+    CANARY, WEST, apply, eventually, member_kubectl, rollout_of, shared, wait_for_output, wait_for_phase,
+    wait_for_reason, wait_for_status,
 };
 use crds::Phase;
 use e2e::kubectl::Kubectl;
@@ -27,6 +27,7 @@ pub(crate) const KUSTOMIZATIONS: Kind = ("kustomize.toolkit.fluxcd.io/v1", "Kust
 const CRON_JOBS: Kind = ("batch/v1", "CronJob", "cronjobs");
 const ARGO_ROLLOUTS: Kind = ("argoproj.io/v1alpha1", "Rollout", "rollouts");
 const CLONE_SETS: Kind = ("apps.kruise.io/v1alpha1", "CloneSet", "clonesets");
+const FUNCTIONS: Kind = ("lambda.aws.upbound.io/v1beta1", "Function", "functions");
 
 /// Returns a minimal schemaless CRD. Lists are atomic, as in the real `OpenKruise` CRD.
 fn minimal_crd((api_version, kind, plural): Kind) -> String {
@@ -129,6 +130,8 @@ fn rule_14_custom_resource_fields_roll_out_and_back() {
         }
         tokio::join!(
             application_is_health_checked_and_rolled_back(playground),
+            Box::pin(rule_19_status_of_earlier_helm_values_is_not_a_success(playground)),
+            Box::pin(rule_19_missing_status_or_rejected_update_is_not_a_success(playground)),
             // The agents' chart does not list CronJobs in `manifests`.
             images_roll_out_and_back(playground, CRON_JOBS),
             images_roll_out_and_back(playground, ARGO_ROLLOUTS),
@@ -146,11 +149,7 @@ async fn application_is_health_checked_and_rolled_back(playground: &Playground) 
     })
     .await;
     // Health is unknown until Argo CD has compared the new revision, regardless of the previous status.
-    let status = wait_for_status(playground, "git", "to wait for the canary", |status| {
-        status.waiting_on.as_ref().is_some_and(|waiting| waiting.message.contains("Argo CD has not"))
-    })
-    .await;
-    assert_eq!(status.counts.healthy, 0);
+    wait_for_unhealthy_canary(playground, "git", "Argo CD has not").await;
     let argo_cd = tokio::spawn(simulate_argo_cd(
         playground.member_clients().await.unwrap().into_values().collect(),
         "shop",
@@ -167,6 +166,69 @@ async fn application_is_health_checked_and_rolled_back(playground: &Playground) 
     assert!(message.contains("pods of checkout crash"), "{message}");
     rollout_continues_once_flux_ignores_field(playground).await;
     argo_cd.abort();
+}
+
+async fn wait_for_unhealthy_canary(playground: &Playground, name: &str, cause: &str) {
+    let status = wait_for_status(playground, name, &format!("to wait for the canary: {cause}"), |status| {
+        status.waiting_on.as_ref().is_some_and(|waiting| waiting.message.contains(cause))
+    })
+    .await;
+    assert_eq!(status.counts.healthy, 0);
+}
+
+fn canary_rollout(name: &str, payload: &str) -> String {
+    rollout_of(name, &format!("targetClusters: [{CANARY}]"), payload, "{canary: {steps: [{setWeight: 100}]}}")
+}
+
+/// Right after an update, an application still has its previous status (argoproj-labs/terraform-provider-argocd#110).
+async fn rule_19_status_of_earlier_helm_values_is_not_a_success(playground: &Playground) {
+    let (name, kubectl) = ("helm-values", member_kubectl(playground, CANARY));
+    let mut object = application("v1");
+    object["metadata"]["name"] = name.into();
+    object["spec"]["source"]["helm"] = json!({"valuesObject": {"tag": "v1"}});
+    object["status"] =
+        json!({"sync": {"status": "Synced", "comparedTo": object["spec"]}, "health": {"status": "Healthy"}});
+    kubectl.apply_server_side(&object.to_string()).await.unwrap();
+    let target = format!("apiVersion: argoproj.io/v1alpha1, kind: Application, namespace: shop, name: {name}");
+    let payload = format!("workload: {{{target}, set: [{{path: spec.source.helm.valuesObject.tag, value: v2}}]}}");
+    apply(playground, &canary_rollout(name, &payload)).await;
+    wait_for_unhealthy_canary(playground, name, "Argo CD has not compared").await;
+    let compared = "status: {sync: {comparedTo: {source: {helm: {valuesObject: {tag: v2}}}}}}";
+    kubectl.ok(&["patch", "application", "-n", "shop", name, "--type=merge", "-p", compared]).await.unwrap();
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+}
+
+/// A new custom resource has no status at first (helm/helm#32066). Crossplane keeps a resource `Ready` when the cloud
+/// provider rejects an update (crossplane/crossplane#6569).
+async fn rule_19_missing_status_or_rejected_update_is_not_a_success(playground: &Playground) {
+    let (name, kubectl) = ("lambda", member_kubectl(playground, CANARY));
+    let (api_version, kind, plural) = FUNCTIONS;
+    let crd = minimal_crd(FUNCTIONS).replace("storage: true", "storage: true\n    subresources: {status: {}}");
+    kubectl.apply_server_side(&crd).await.unwrap();
+    kubectl.wait_for_resources(&[plural]).await.unwrap();
+    let manifest = |runtime: &str| {
+        let metadata = json!({"namespace": "shop", "name": name});
+        let object =
+            json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": {"runtime": runtime}});
+        canary_rollout(name, &format!("manifests: [{object}]"))
+    };
+    let set_synced = async |generation: i64, status: &str| {
+        let get = ["get", plural, "-n", "shop", name, "-o", "jsonpath={.metadata.generation}"];
+        wait_for_output(&kubectl, &get, &generation.to_string()).await;
+        let synced = json!({"type": "Synced", "status": status, "observedGeneration": generation});
+        let patch = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}, synced]}}).to_string();
+        let command = ["patch", plural, "-n", "shop", name, "--subresource=status", "--type=merge", "-p", &patch];
+        kubectl.ok(&command).await.unwrap();
+    };
+    apply(playground, &manifest("nodejs20.x")).await;
+    wait_for_unhealthy_canary(playground, name, "waiting for the controller").await;
+    set_synced(1, "True").await;
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+    apply(playground, &manifest("Node.js 20.x")).await;
+    set_synced(2, "False").await;
+    wait_for_unhealthy_canary(playground, name, "condition Synced is False").await;
+    set_synced(2, "True").await;
+    wait_for_phase(playground, name, Phase::Succeeded).await;
 }
 
 /// The application itself is managed by Flux, as is typical for objects kept in Git.

@@ -82,7 +82,7 @@ impl Applier {
             patched["metadata"]["managedFields"] = managed_fields.into();
             let change = objects::patch_object(&self.client, (object, &kind), (live, &patched), &ctx.manager, false);
             if let Some(changed) = self.with_lease(change).await.map_err(|error| SyncError::classify(object, error))? {
-                let live = self.inspector.assess_object(changed).await?;
+                let live = self.inspector.assess_object(changed, &kind).await?;
                 ctx.live_objects.insert(object, Some(live));
             }
             match self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target)).await {
@@ -186,7 +186,7 @@ impl Applier {
         }
         let record = inventory_entry(ctx, target, &applied);
         ctx.stored.state.upsert_entry(record);
-        let live = self.inspector.assess_object(applied).await?;
+        let live = self.inspector.assess_object(applied, &kind).await?;
         ctx.live_objects.insert(object, Some(live));
         Ok(None)
     }

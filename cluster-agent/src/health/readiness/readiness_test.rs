@@ -58,7 +58,15 @@ fn unknown_kind_uses_common_conditions_or_is_unchecked() {
             (&conditions("{type: Ready, status: 'False', reason: NoDoor}"), progress("NoDoor")),
             (&conditions("{type: Ready, status: 'False'}"), progress("condition Ready is False")),
             (&conditions("{type: Available, status: 'False'}"), progress("condition Available is False")),
-            (&conditions("{type: Ready, status: 'True'}, {type: Synced, status: 'False'}"), Ready),
+            (
+                &conditions("{type: Ready, status: 'True'}, {type: Synced, status: 'False'}"),
+                progress("condition Synced is False"),
+            ),
+            (
+                &conditions("{type: Available, status: 'True'}, {type: Reconciled, status: 'False'}"),
+                progress("condition Reconciled is False"),
+            ),
+            (&conditions("{type: NotReady, status: 'True'}"), progress("condition NotReady is True")),
             (&conditions("{type: Odd, status: 'False'}"), Unchecked),
             (&conditions("{type: Stalled, status: 'True', message: no wood}"), failed("no wood")),
             (&conditions("{type: Reconciling, status: 'True', message: saws}"), progress("saws")),
@@ -173,6 +181,25 @@ fn argo_rollout_and_application_readiness() {
             (&application("v2", "Synced", "Suspended", "Succeeded"), Ready),
         ],
     );
+}
+
+#[test]
+fn rule_19_application_waits_for_the_comparison_of_its_parameters() {
+    let stale = || progress("Argo CD has not compared the new source yet");
+    for (desired, compared, expected) in [
+        ("helm: {valuesObject: {tag: v2}}", "helm: {valuesObject: {tag: v1}}", stale()),
+        ("helm: {parameters: [{name: tag, value: v2}]}", "path: ''", stale()),
+        ("kustomize: {images: [a]}", "kustomize: {images: [a, b]}", stale()),
+        ("helm: {valuesObject: {tag: v2}}", "helm: {valuesObject: {tag: v2, removed: 1}}", Ready),
+        ("helm: {parameters: [], values: '', skipCrds: false}", "path: ''", Ready),
+    ] {
+        for shape in ["{source: {repoURL: a, REST}}", "{sources: [{repoURL: a, REST}]}"] {
+            let [spec, compared] = [desired, compared].map(|rest| shape.replace("REST", rest));
+            let status = format!("{{sync: {{status: Synced, comparedTo: {compared}}}, health: {{status: Healthy}}}}");
+            let object = format!("{{spec: {spec}, status: {status}}}");
+            check("argoproj.io/v1alpha1", "Application", &[(&object, expected.clone())]);
+        }
+    }
 }
 
 #[test]

@@ -146,8 +146,12 @@ pub(super) fn assess(group: &str, object: &Value) -> Readiness {
     match RULES.iter().find(|(rule_group, rule_kind, _)| *rule_group == group && *rule_kind == kind) {
         Some((_, _, rule)) => rule.assess(object),
         None => match COMMON_CONDITIONS.iter().find(|name| condition(object, name).is_some()) {
-            Some(name) => check_conditions(object, &[name], &[], &[]),
-            None => Readiness::Unchecked,
+            // Crossplane and the Prometheus operator keep an object ready when they cannot apply its new spec.
+            Some(name) => check_conditions(object, &[*name, "Synced", "Reconciled"], &[], &[]),
+            // Strimzi replaces `Ready` with `NotReady`.
+            None => condition(object, "NotReady")
+                .filter(|found| found.status == "True")
+                .map_or(Readiness::Unchecked, |found| Readiness::InProgress(found.describe())),
         },
     }
 }

@@ -25,6 +25,7 @@ pub static TWO: SharedFleet = SharedFleet::new("two", |dir| {
     let rules = json!([
         {"apiGroups": [""], "resources": ["configmaps"]},
         {"apiGroups": ["batch"], "resources": ["jobs"]},
+        {"apiGroups": ["lambda.aws.upbound.io"], "resources": ["functions"]},
         {"apiGroups": ["argoproj.io", "apps.kruise.io"], "resources": ["applications", "clonesets", "rollouts"]},
         {"apiGroups": ["apps"], "resources": ["deployments", "replicasets"]},
     ]);

@@ -56,7 +56,7 @@ fn has_pausable_resources(app: &Value) -> bool {
     items_at(app, "/status/resources").any(|object| is_pausable(&object))
 }
 
-/// Returns true if the last comparison used a different source or revision, or the current revision has not been
+/// Returns true if the last comparison used a different source, revision or parameters, or the current revision has not been
 /// hydrated yet.
 fn is_comparison_stale(app: &Value) -> bool {
     let sources_at = |path: &str| app.pointer(path).map(sources).unwrap_or_default();
@@ -65,7 +65,29 @@ fn is_comparison_stale(app: &Value) -> bool {
     let to_render = app.pointer("/spec/sourceHydrator/drySource");
     let is_hydration_stale =
         rendered.zip(to_render).is_some_and(|(actual, desired)| source_key(actual) != source_key(desired));
-    is_hydration_stale || (!compared.is_empty() && compared != sources_at("/spec"))
+    let has_new_parameters = ["source", "sources"].into_iter().any(|name| {
+        let desired = app.pointer(&format!("/spec/{name}"));
+        let actual = app.pointer(&format!("/status/sync/comparedTo/{name}"));
+        desired.zip(actual).is_some_and(|(desired, actual)| !is_subset(desired, actual))
+    });
+    is_hydration_stale || (!compared.is_empty() && (has_new_parameters || compared != sources_at("/spec")))
+}
+
+/// Returns true if `actual` has every value of `desired`. Equality would be too strict, because Argo CD omits empty
+/// values from its status (argoproj/argo-cd#3262), and its status patches can leave removed keys behind.
+fn is_subset(desired: &Value, actual: &Value) -> bool {
+    match (desired, actual) {
+        (Value::Object(fields), _) => {
+            fields.iter().all(|(name, value)| is_subset(value, actual.get(name).unwrap_or(&Value::Null)))
+        }
+        (Value::Array(items), Value::Array(others)) => {
+            items.len() == others.len() && items.iter().zip(others).all(|(item, other)| is_subset(item, other))
+        }
+        (Value::Array(items), Value::Null) => items.is_empty(),
+        (Value::String(text), Value::Null) => text.is_empty(),
+        (Value::Bool(is_set), Value::Null) => !is_set,
+        _ => desired == actual,
+    }
 }
 
 /// Returns an Application's sources in comparable form. With a source hydrator, the source is the branch that it
