@@ -27,8 +27,8 @@ use crate::output;
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Default terminal width and height.
 const DEFAULT_SIZE: (usize, usize) = (120, 40);
-/// Waiting reasons that mean the spec was rejected.
-const INVALID_REASONS: [&str; 2] = ["Invalid", "PayloadTooLarge"];
+/// Waiting reasons that mean the spec was rejected or a catch-up failed. The phase then still describes the last run.
+const FAILURE_REASONS: [&str; 3] = ["Invalid", "PayloadTooLarge", "CatchUpHeld"];
 /// Exit code when the rollout does not finish in time. Same as for a pending action.
 const EXIT_TIMEOUT: u8 = 3;
 
@@ -136,12 +136,11 @@ pub(crate) async fn wait(hub: &HubClient, name: &str, timeout: Duration) -> Resu
 fn exit_code(rollout: &ClusterScopeRollout) -> Option<ExitCode> {
     let status = rollout.status.as_ref()?;
     let is_observed = Some(status.observed_generation) == rollout.metadata.generation;
-    // With an invalid spec, the phase still describes the previous run.
-    let is_invalid =
-        status.waiting_on.as_ref().is_some_and(|waiting| INVALID_REASONS.contains(&waiting.reason.as_str()));
+    let reason = status.waiting_on.as_ref().map(|waiting| waiting.reason.as_str());
     match status.phase.filter(|_| is_observed)? {
-        _ if is_invalid => Some(ExitCode::FAILURE),
-        Phase::Succeeded => Some(ExitCode::SUCCESS),
+        _ if reason.is_some_and(|reason| FAILURE_REASONS.contains(&reason)) => Some(ExitCode::FAILURE),
+        // The phase stays `Succeeded` while newly selected members catch up. The spec tolerates deferred members.
+        Phase::Succeeded if matches!(reason, None | Some("Deferred")) => Some(ExitCode::SUCCESS),
         Phase::RolledBack | Phase::Failed => Some(ExitCode::FAILURE),
         _ => None,
     }
@@ -224,6 +223,8 @@ mod tests {
             "the phase belongs to the previous generation"
         );
         assert_eq!(result_with_reason("Pending", 3, "PayloadTooLarge"), Some(false));
+        assert_eq!(result_with_reason("Succeeded", 3, "MemberHealth"), None, "a new member is catching up");
+        assert_eq!(result_with_reason("Succeeded", 3, "CatchUpHeld"), Some(false));
         assert_eq!(result_for("Succeeded", 3), Some(true));
         assert_eq!(result_for("RolledBack", 3), Some(false));
         assert_eq!(result_for("Succeeded", 2), None, "the phase belongs to the previous generation");
