@@ -22,7 +22,7 @@ use crate::{MemberRecord, MemberStage, PayloadKind, RetainedState, Run, Stage, U
 /// existing list only if it was deleted before its agent reported.
 const MAX_ORIGINS: usize = 8;
 
-/// Retains the previous state of a member of a deleted rollout, unless its run succeeded or it has rolled back.
+/// Retains the previous state of a member of a deleted rollout, unless its update succeeded or it has rolled back.
 /// Returns whether the member has such a state. If the transaction is full, `has_more` is set instead.
 pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
     let Some(state) = state_to_retain(draft, name) else { return false };
@@ -38,11 +38,7 @@ pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
 
 fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
-    let is_unsettled = match record.stage {
-        MemberStage::RolledBack { .. } => false,
-        stage => stage.has_pending_rollback() || record.run > header.settled_run,
-    };
-    if !is_unsettled || record.updated == UpdateStatus::No {
+    if !draft.state.is_updated(record) || matches!(record.stage, MemberStage::RolledBack { .. }) {
         return None;
     }
     let mut origin = record

@@ -449,7 +449,9 @@ impl Scenario {
         }
         let sim = &self.sim;
         self.original.retain(|member, original| {
-            let is_settled = before.members.get(member).is_some_and(|record| record.run <= before.header.settled_run);
+            let is_settled = before.members.get(member).is_some_and(|record| {
+                record.run <= before.header.settled_run && !matches!(record.stage, MemberStage::Applying { .. })
+            });
             let agent = &sim.agents[member];
             let is_left = !agent.is_changed_by_hand() && agent.live_images.as_ref() != Some(original);
             is_left && !is_settled && sim.members.contains_key(member)

@@ -138,3 +138,16 @@ fn rule_30_member_that_already_ran_the_revision_is_not_reported_as_rolled_back()
     sim.run_to_completion();
     assert_eq!((sim.phase(), tags(&sim).as_str()), (Phase::RolledBack, "fix v1 v1"));
 }
+
+#[test]
+fn rule_51_member_that_was_still_catching_up_keeps_its_previous_state() {
+    let mut sim = Simulation::with_fleet(2, Spec::selecting("[{setWeight: 10}]"));
+    sim.run_to_completion();
+    sim.add_member("m03", "prod");
+    sim.agents.get_mut("m03").unwrap().never_healthy = true;
+    sim.settle();
+    assert_eq!(tags(&sim), "v2 v2 v2");
+    assert!(sim.recreate());
+    fail(&mut sim);
+    assert_eq!((sim.phase(), tags(&sim).as_str()), (Phase::RolledBack, "v2 v2 v1"));
+}
