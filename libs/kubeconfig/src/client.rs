@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
@@ -112,6 +112,14 @@ impl Transport {
                 let advice = "which is not refreshed here. Run any kubectl command, or use an exec plugin";
                 return Err(Error(format!("Unauthorized: the server rejected the id-token, {advice}")).into());
             }
+        }
+        // `kube` takes a redirect for a success, and would report that its body is not JSON.
+        if let Some(location) = response.headers().get(LOCATION).filter(|_| response.status().is_redirection()) {
+            // The path and the query of a login page may contain credentials.
+            let target = Uri::try_from(location.as_bytes()).unwrap_or_default();
+            let (host, status) = (target.host().unwrap_or("another path"), response.status());
+            let advice = "Redirects are not followed; set cluster.server to the API server's own address";
+            return Err(Error(format!("the server redirects to {host} ({status}). {advice}")).into());
         }
         Ok(response.map(|body| Box::new(body.map_err(BoxError::from)) as Box<DynBody>))
     }

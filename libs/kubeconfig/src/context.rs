@@ -135,22 +135,65 @@ pub fn to_config(selected: &Kubeconfig) -> Result<Config, Error> {
             config: extension.map(|entry| entry.extension),
         });
     }
+    if config.cluster_url.scheme_str() == Some("http") {
+        // As in kubectl, credentials are never sent without TLS. They would also replace those of `kubectl proxy`.
+        let AuthInfo { impersonate, impersonate_uid, impersonate_groups, impersonate_user_extra, .. } = user;
+        user = AuthInfo {
+            impersonate,
+            impersonate_uid,
+            impersonate_groups,
+            impersonate_user_extra,
+            ..AuthInfo::default()
+        };
+    }
     config.auth_info = user;
     Ok(config)
 }
 
-/// Returns the proxy that the environment sets for a server. As in kubectl, loopback addresses have none.
+/// Returns the proxy that the environment sets for a server.
 fn proxy_from_environment(server: &Uri) -> Option<String> {
     let variable = |name: &str| {
         [name.to_uppercase(), name.to_owned()].iter().filter_map(|name| env::var(name).ok()).find(|v| !v.is_empty())
     };
     let proxy = variable(&format!("{}_proxy", server.scheme_str()?))?;
-    let host = server.host()?.trim_matches(['[', ']']);
+    uses_proxy(server, &proxy, &variable("no_proxy").unwrap_or_default()).then_some(proxy)
+}
+
+/// Returns whether a server is reached through `proxy`. As in kubectl, a loopback address never is.
+fn uses_proxy(server: &Uri, proxy: &str, no_proxy: &str) -> bool {
+    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    // The matcher knows no ports, so an entry with the server's port is reduced to its host.
+    // The matcher knows neither ports nor wildcards, so "*.example.com:6443" is reduced to ".example.com".
     let port = format!(":{}", server.port_u16().unwrap_or(443));
-    let exceptions = variable("no_proxy").unwrap_or_default();
-    let exceptions: Vec<_> = exceptions.split(',').map(|entry| entry.trim().trim_end_matches(&port)).collect();
-    let matcher = Matcher::builder().all(proxy.clone()).no(exceptions.join(",")).build();
-    (!is_loopback && !exceptions.contains(&"*") && matcher.intercept(server).is_some()).then_some(proxy)
+    let entries = no_proxy.split(',').map(|entry| entry.trim().trim_end_matches(&port).trim_matches(['[', ']']));
+    let exceptions: Vec<_> =
+        entries.map(|entry| entry.strip_prefix('*').filter(|rest| rest.starts_with('.')).unwrap_or(entry)).collect();
+    let matcher = Matcher::builder().all(proxy.to_owned()).no(exceptions.join(",")).build();
+    !is_loopback && !exceptions.contains(&"*") && matcher.intercept(server).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first case is fabric8io/kubernetes-client#2506.
+    #[test]
+    fn no_proxy_is_read_as_in_kubectl() {
+        for (server, no_proxy, expected) in [
+            ("https://test-api.mydomain.com:6443", "*.mydomain.com", false),
+            ("https://test-api.mydomain.com:6443", "other, *.mydomain.com:6443", false),
+            ("https://test-api.mydomain.com:6443", "mydomain.com:443,*.domain.com", true),
+            ("https://[fd00::1]:6443", "[fd00::1]:6443", false),
+            ("https://10.0.0.1", "10.0.0.0/8", false),
+            ("https://10.0.0.1", "*", false),
+            ("https://10.0.0.1", "", true),
+            ("https://127.0.0.1", "", false),
+        ] {
+            assert_eq!(
+                uses_proxy(&server.parse().unwrap(), "http://proxy:3128", no_proxy),
+                expected,
+                "{server} {no_proxy}"
+            );
+        }
+    }
 }

@@ -89,7 +89,7 @@ async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Str
 }
 
 /// Starts a server and returns its address. The server is also its own HTTP and SOCKS proxy. It rejects every request
-/// that contains "rejected".
+/// that contains "rejected", and redirects every request that contains "moved".
 async fn serve(certificate: &Ca) -> String {
     let config = ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions();
     let key = certificate.key().serialize_der().try_into().unwrap();
@@ -105,8 +105,14 @@ async fn serve(certificate: &Ca) -> String {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             let certificates = stream.get_ref().1.peer_certificates().map_or(0, <[_]>::len);
             let body = format!("{proxy}{}certificates={certificates}", read_head(&mut stream).await.unwrap());
-            let status = if body.contains("rejected") { 401 } else { 200 };
-            let head = format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
+            let status = if body.contains("rejected") {
+                "401 X"
+            } else if body.contains("moved") {
+                "302 X\r\nlocation: https://login/?code=sesame"
+            } else {
+                "200 X"
+            };
+            let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
             stream.write_all((head + &body).as_bytes()).await.unwrap();
         }
     });
@@ -246,6 +252,7 @@ async fn cluster_works_or_fails_with_the_true_reason() {
             server(format!("https://{address}/k8s/clusters/c-1/")) + ", tls-server-name: gateway",
             "GET /k8s/clusters/c-1/version ",
         ),
+        (server(format!("https://{address}/moved")), "redirects to login (302 Found)"),
         (server(address.clone()), "GET /version "),
         (server("https://[::1]:1".to_owned()), "cannot connect to https://[::1]:1: tcp"),
         (server(format!("https://a:sesame@{address}")), "credentials in its server URL"),
