@@ -10,6 +10,11 @@ pub const BINDING_ANNOTATION: &str = "rollout.example.com/binding";
 pub const BINDING_HEADER: &str = "rollout-binding";
 /// The `MemberCluster` condition that reports whether the member's agent reaches the member's own cluster.
 pub const BOUND_CONDITION: &str = "Bound";
+/// The `ConfigMap` in the agent's namespace that stores the highest fences, and their [`ClusterOwner`] as `owner`.
+pub const FENCES_CONFIG_MAP: &str = "cluster-agent-fences";
+/// The key within that `ConfigMap`. All fences share one key, because an object's kind, namespace and name can exceed the
+/// maximum key length.
+pub const FENCES_KEY: &str = "fences.json";
 /// The maximum length of a cluster ID, in bytes. API servers generate UIDs of 36.
 const MAX_CLUSTER_ID_BYTES: usize = 64;
 

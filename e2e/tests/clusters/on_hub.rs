@@ -122,6 +122,8 @@ async fn agent_cannot_be_installed_next_to_the_controller(playground: &Playgroun
         let output = plugin.run(&[&enroll[..], mode, &["--agent-namespace=rollout-system"]].concat()).await.unwrap();
         assert!(output.stderr.contains("namespace rollout-system is reserved for the hub"), "{output:?}");
     }
+    // A cluster can be enrolled under a new name only after its member is deleted.
+    kubectl.ok(&["delete", "mc", "hub"]).await.unwrap();
     plugin.ok(&[&enroll[..], &["--no-agent"]].concat()).await.unwrap();
     kubectl.ok(&["-n", HUB_AGENT_NAMESPACE, "get", "secret", crds::ENROLLMENT_SECRET]).await.unwrap();
 

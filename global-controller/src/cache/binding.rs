@@ -109,7 +109,7 @@ impl<'a> BindingState<'a> {
                 Some(false),
                 "DuplicateIgnored",
                 format!(
-                    "Member {member} is the same cluster as member {original} and is left out of rollouts while that member exists"
+                    "Member {member} is the same cluster as member {original} and is left out of rollouts while that member exists. To undo that, run: {rebind}"
                 ),
             ),
         };
@@ -170,7 +170,10 @@ pub(crate) fn record_after_sighting(
     mut record: BindingRecord,
     Sighting { request, .. }: &Sighting,
 ) -> BindingRecord {
-    if record.binding.cluster_id.is_empty() {
+    // When the cluster is rebuilt, its ignored names reach the new ID before the original is rebound to it.
+    let stays_ignored = record.mode == BindingMode::Ignored
+        && record.duplicate_of.as_deref().is_some_and(|original| bindings.record(original).is_some());
+    if record.binding.cluster_id.is_empty() && !stays_ignored {
         record.duplicate_of = find_original(bindings, request).filter(|_| record.mode != BindingMode::Distinct);
         if record.duplicate_of.is_none() {
             record.binding.cluster_id.clone_from(&request.cluster_id);

@@ -56,7 +56,11 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
     let installation = Installation::plan((!print_only).then_some(&member_access), &hub_namespace, arguments).await?;
     let namespace = &installation.namespace;
     wait_for_controller(hub, &hub_namespace, arguments).await;
-    let holder = if print_only { NameHolder::Unknown } else { takeover::check_name(hub, &member_access, name).await? };
+    let holder = if print_only {
+        NameHolder::Unknown
+    } else {
+        takeover::check_name(hub, &member_access, name, namespace).await?
+    };
     if arguments.agentless {
         if print_only {
             bail!("--agentless requires access to the cluster: specify --member-context or --member-kubeconfig");

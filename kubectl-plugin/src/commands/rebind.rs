@@ -59,7 +59,8 @@ fn next_binding(
     };
     let wanted =
         if *ignore || *unbound { Some(String::new()) } else { cluster_id.clone().or(status.observed_cluster_id) };
-    if let Some(problem) = problem
+    let stops_ignoring = old_mode == BindingMode::Ignored && mode == BindingMode::Exclusive;
+    if let Some(problem) = problem.filter(|_| !stops_ignoring)
         && if is_duplicate { mode == BindingMode::Exclusive } else { wanted.is_none() }
     {
         bail!("{}", sanitize_line(&problem.message));
@@ -68,5 +69,6 @@ fn next_binding(
     ensure!(Binding::is_valid_id(&cluster_id), "'{}' is not the UID of a namespace", sanitize_line(&cluster_id));
     // A repeated command must not discard the previous states again.
     let is_unchanged = cluster_id == old.cluster_id && (mode == old_mode || mode == BindingMode::Exclusive);
-    Ok((!is_unchanged).then(|| (Binding { serial: now.max(old.serial.saturating_add(1)), cluster_id }, mode)))
+    Ok((stops_ignoring || !is_unchanged)
+        .then(|| (Binding { serial: now.max(old.serial.saturating_add(1)), cluster_id }, mode)))
 }

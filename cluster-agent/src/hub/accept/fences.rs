@@ -2,19 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crds::AGENT_MANAGER;
+use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::PostParams;
 use kube::{Api, Client};
 
 use super::high_water_marks::HighWaterMarks;
 use crate::cluster::{Error, call, limits};
-
-/// The name of the `ConfigMap`.
-pub const FENCES_CONFIG_MAP: &str = "cluster-agent-fences";
-/// The key within the `ConfigMap`. All marks share one key, because an object's kind, namespace and name can exceed the
-/// maximum key length.
-const DATA_KEY: &str = "fences.json";
 
 /// The marks as they were read. Writing them back fails if they have changed in the meantime.
 #[derive(Debug)]
@@ -41,7 +35,7 @@ impl FenceStore {
         // A reconcile reads the marks before each write and does not keep them.
         let read = call("read the fences ConfigMap", self.api.get_opt(FENCES_CONFIG_MAP));
         let object = limits::hold_responses(read).await?;
-        let text = object.as_ref().and_then(|object| object.data.as_ref()?.get(DATA_KEY));
+        let text = object.as_ref().and_then(|object| object.data.as_ref()?.get(FENCES_KEY));
         let marks = text.and_then(|text| {
             // Corrupt marks are treated as lost, and the hub's full list rebuilds them.
             limits::parse_embedded(text)
@@ -59,7 +53,7 @@ impl FenceStore {
         let is_new = stored_marks.object.is_none();
         let mut object = stored_marks.object.unwrap_or_default();
         object.metadata.name = Some(FENCES_CONFIG_MAP.to_owned());
-        object.data.get_or_insert_with(BTreeMap::new).insert(DATA_KEY.to_owned(), text);
+        object.data.get_or_insert_with(BTreeMap::new).insert(FENCES_KEY.to_owned(), text);
         if is_new {
             call("create the fences ConfigMap", self.api.create(&parameters, &object)).await.map(drop)
         } else {

@@ -34,9 +34,11 @@ async fn second_name_is_a_duplicate(playground: &Playground) {
     assert_eq!(wait_for_reason(playground, "twice", "ClusterMismatch").await.counts.healthy, 0);
     assert!(assignment(playground, KUBEFED, "twice").await.is_err());
     run_suggested_command(playground, &message).await;
-    wait_for_bound(playground, SECOND, "DuplicateIgnored").await;
+    let undo = wait_for_bound(playground, SECOND, "DuplicateIgnored").await;
     wait_for_status(playground, "twice", "to leave the duplicate out", |status| status.counts.total == 0).await;
     kubectl.ok(&["delete", "csro", "twice"]).await.unwrap();
+    run_suggested_command(playground, &undo).await;
+    wait_for_bound(playground, SECOND, "DuplicateCluster").await;
     std::fs::remove_file(file).unwrap();
     super::wait_for_condition(playground, SECOND, "Listed", "False").await;
     kubectl.ok(&["delete", "mc", SECOND]).await.unwrap();

@@ -17,10 +17,38 @@ const V1_IDENTITY: &str = include_str!("../../../../libs/kubeconfig/tests/fixtur
 
 /// Replaces the members [`DIRECTORY`] and [`SECRET`].
 pub async fn kubeconfigs_work_or_show_their_error(playground: &Playground) {
-    enroll_keeps_the_member_of_another_cluster(playground).await;
+    tokio::join!(
+        enroll_keeps_the_member_of_another_cluster(playground),
+        enroll_keeps_the_agent_of_another_member(playground),
+        credentials_are_not_sent_without_tls(playground)
+    );
     tokio::join!(files_with_one_context_name_are_two_members(playground), missing_permission_is_shown(playground));
 }
 
+/// kube-rs/kube#1593: a context for `kubectl proxy` has a user whose credentials the API server rejects.
+async fn credentials_are_not_sent_without_tls(playground: &Playground) {
+    let (_proxy, line) = playground.kubectl().start(&["proxy", "--port=0"]).await.unwrap();
+    let server = format!("http://{}", line.rsplit(' ').next().unwrap());
+    let text = json!({
+        "clusters": [{"name": "proxy", "cluster": {"server": server, "insecure-skip-tls-verify": true}}],
+        "users": [{"name": "proxy", "user": {"username": "a", "password": "a"}}],
+        "contexts": [{"name": "proxy", "context": {"cluster": "proxy", "user": "proxy"}}],
+        "current-context": "proxy",
+    });
+    let file = playground.dir().join("kubectl-proxy.yaml");
+    std::fs::write(&file, text.to_string()).unwrap();
+    playground.plugin().ok(&["get", "--kubeconfig", file.to_str().unwrap()]).await.unwrap();
+}
+
+/// karmada-io/karmada#4579: to rename a member, its cluster is joined again under the new name.
+async fn enroll_keeps_the_agent_of_another_member(playground: &Playground) {
+    let same = playground.member(STREAM).unwrap().kubeconfig().to_str().unwrap();
+    let output =
+        playground.plugin().run(&["enroll", "renamed", "--agentless", "--wait=0", "--member-kubeconfig", same]).await;
+    assert_fails(&output.unwrap(), &["nothing was changed", &format!("kubectl delete membercluster {STREAM}")]);
+}
+
+/// karmada-io/karmada#6229: a new cluster is joined under the name of an existing member.
 async fn enroll_keeps_the_member_of_another_cluster(playground: &Playground) {
     let other = playground.member(DIRECTORY).unwrap().kubeconfig().to_str().unwrap();
     let output =

@@ -2,7 +2,9 @@
 //! context name, so a wrong `--member-context` is easy to miss.
 
 use anyhow::{Context as _, Result, bail};
-use crds::{BINDING_ANNOTATION, Binding, KUBECONFIG_KEY, MemberCluster, REMOTE_AGENT_NAMESPACE};
+use crds::{
+    BINDING_ANNOTATION, Binding, FENCES_CONFIG_MAP, FENCES_KEY, KUBECONFIG_KEY, MemberCluster, REMOTE_AGENT_NAMESPACE,
+};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
@@ -25,19 +27,21 @@ pub(super) enum NameHolder {
     Unknown,
 }
 
-/// Fails if the member `name` is bound to another cluster than the one behind `member_access`.
-pub(super) async fn check_name(hub: &HubClient, member_access: &Connection, name: &str) -> Result<NameHolder> {
-    let Some(member) = with_timeout(Api::<MemberCluster>::all(hub.client()).get_opt(name)).await? else {
-        return Ok(NameHolder::NoOtherCluster);
-    };
-    // `rebind` writes the annotation, and the status follows.
-    let requested =
-        member.annotations().get(BINDING_ANNOTATION).and_then(|value| Binding::from_annotation(name, value));
-    let bound =
-        requested.map(|(binding, _)| binding.cluster_id).or_else(|| member.status?.cluster_id).unwrap_or_default();
-    let get = ["get", "namespace", "kube-system", "--output=jsonpath={.metadata.uid}"];
-    let output = kubectl(member_access).args(get).output().await.context(KUBECTL_NOT_FOUND)?;
-    let actual = sanitize_line(&String::from_utf8_lossy(check_output(&output).unwrap_or_default()));
+/// Fails if the member `name` is bound to another cluster than the one behind `member_access`, or if the agent in that
+/// cluster's `namespace` serves another member.
+pub(super) async fn check_name(
+    hub: &HubClient,
+    member_access: &Connection,
+    name: &str,
+    namespace: &str,
+) -> Result<NameHolder> {
+    let bound = find_bound_id(hub, name).await?;
+    let get = ["namespace", "kube-system", "--output=jsonpath={.metadata.uid}"];
+    let actual = sanitize_line(&get_if_permitted(member_access, &get).await?);
+    if !actual.is_empty() && bound.as_deref().is_none_or(str::is_empty) {
+        check_owner(hub, member_access, namespace, &actual).await?;
+    }
+    let Some(bound) = bound else { return Ok(NameHolder::NoOtherCluster) };
     if bound.is_empty() || actual.is_empty() {
         return Ok(NameHolder::Unknown);
     }
@@ -49,6 +53,41 @@ pub(super) async fn check_name(hub: &HubClient, member_access: &Connection, name
         );
     }
     Ok(NameHolder::NoOtherCluster)
+}
+
+/// Fails if a member manages the cluster, because enrolling would replace that member's agent or its permissions. The ID
+/// alone does not show that, since clones share it.
+async fn check_owner(hub: &HubClient, member_access: &Connection, namespace: &str, cluster_id: &str) -> Result<()> {
+    let template = format!("--output=go-template={{{{index .data \"{FENCES_KEY}\"}}}}");
+    let get = ["configmap", FENCES_CONFIG_MAP, "--namespace", namespace, template.as_str()];
+    let fences: Value = serde_json::from_str(&get_if_permitted(member_access, &get).await?).unwrap_or_default();
+    if let Some(owner) = fences["owner"]["member"].as_str().filter(|owner| crds::is_dns_label(owner))
+        && find_bound_id(hub, owner).await?.as_deref() == Some(cluster_id)
+    {
+        bail!(
+            "the cluster is already member {owner} (cluster ID {cluster_id}); nothing was changed. If it is a clone of that \
+            member, first delete ConfigMap {namespace}/{FENCES_CONFIG_MAP} in the clone. To rename the member, first run: \
+            kubectl delete membercluster {owner}"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the cluster ID of a member, which is empty if the member is unbound, or `None` if there is no such member.
+async fn find_bound_id(hub: &HubClient, name: &str) -> Result<Option<String>> {
+    let Some(member) = with_timeout(Api::<MemberCluster>::all(hub.client()).get_opt(name)).await? else {
+        return Ok(None);
+    };
+    // `rebind` writes the annotation, and the status follows.
+    let requested =
+        member.annotations().get(BINDING_ANNOTATION).and_then(|value| Binding::from_annotation(name, value));
+    Ok(Some(requested.map(|(binding, _)| binding.cluster_id).or_else(|| member.status?.cluster_id).unwrap_or_default()))
+}
+
+/// Returns the output of `kubectl get`, which is empty on failure. `--no-agent` requires no permission to read.
+async fn get_if_permitted(member_access: &Connection, arguments: &[&str]) -> Result<String> {
+    let output = kubectl(member_access).arg("get").args(arguments).output().await.context(KUBECTL_NOT_FOUND)?;
+    Ok(String::from_utf8_lossy(check_output(&output).unwrap_or_default()).into_owned())
 }
 
 /// Fails if another member uses the Secret, or if the Secret may lead to another cluster than the entry `cluster`.
