@@ -14,7 +14,7 @@ use super::causes::{CauseFinder, PodOwner};
 use super::custom_checks::CheckRunner;
 use super::live_objects::{LiveObject, LiveObjects};
 use super::readiness::rules::builtin::class_if_awaiting_consumer;
-use super::readiness::{self, Readiness, items_at, string_at};
+use super::readiness::{self, Readiness, integer_at, items_at, string_at};
 use super::suspension::is_suspended;
 use super::{flux, health, nodes};
 use crate::cluster::discovery::Kind;
@@ -160,7 +160,9 @@ fn last_write_time(object: &Value, with_status: bool) -> Option<Timestamp> {
 }
 
 /// Reassesses objects whose readiness the rollout defines, either with a custom health check or by suspending them in
-/// the manifest. `manifest_of` returns an object's desired manifest.
+/// the manifest, and objects that lag behind another of its objects.
+///
+/// `manifest_of` returns an object's desired manifest.
 pub async fn apply_readiness_overrides<'a>(
     rollout: &str,
     checks: &[HealthCheckExpr],
@@ -168,9 +170,12 @@ pub async fn apply_readiness_overrides<'a>(
     live_objects: &mut LiveObjects,
 ) {
     let mut runner = CheckRunner::new(rollout);
-    for (object, live) in &mut live_objects.0 {
+    let lags: Vec<_> = live_objects.0.iter().map(|(object, _)| check_workload_ref(object, live_objects)).collect();
+    for ((object, live), lag) in live_objects.0.iter_mut().zip(lags) {
         let Some(live) = live else { continue };
-        if let Some(check) = HealthCheckExpr::find(checks, object)
+        if let Some(readiness) = lag {
+            live.readiness = readiness;
+        } else if let Some(check) = HealthCheckExpr::find(checks, object)
             && let Some(readiness) = evaluate_health_check(&mut runner, check, &mut live.value).await
         {
             live.readiness = wait_for_controller(&live.value, readiness);
@@ -181,6 +186,18 @@ pub async fn apply_readiness_overrides<'a>(
             live.readiness = Readiness::Unchecked;
         }
     }
+}
+
+/// Returns `InProgress` if the status of an Argo `Rollout` predates the pod template in its `workloadRef`. A new
+/// template does not change the generation of the `Rollout` itself.
+fn check_workload_ref(object: &ObjectRef, live_objects: &LiveObjects) -> Option<Readiness> {
+    let live = live_objects.value(object)?;
+    let observed: i64 = string_at(live, "/status/workloadObservedGeneration").parse().ok()?;
+    let [api_version, kind, name] =
+        ["apiVersion", "kind", "name"].map(|field| string_at(live, &format!("/spec/workloadRef/{field}")).to_owned());
+    let workload = ObjectRef { api_version, kind, namespace: object.namespace.clone(), name };
+    (observed < integer_at(live_objects.value(&workload)?, "/metadata/generation", 0))
+        .then(|| Readiness::InProgress(format!("the controller has not observed the change to {workload} yet")))
 }
 
 /// Evaluates a custom health check. Returns `None` if the object is terminating or its controller has not observed the

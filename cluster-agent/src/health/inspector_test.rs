@@ -121,3 +121,21 @@ fn rule_19_health_check_does_not_pass_on_conditions_from_before_the_change() {
         assert_eq!(assess("{}", &object.to_string(), &checks).is_ready_or_unchecked(), passes, "{changed}");
     }
 }
+
+#[tokio::test]
+async fn argo_rollout_is_ready_only_after_observing_its_workload_ref() {
+    for (observed, is_ready) in [("1", false), ("2", true)] {
+        let metadata = json!({"namespace": "shop", "name": "web", "generation": 2});
+        let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata});
+        let rollout = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "metadata": metadata,
+                             "spec": {"workloadRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}},
+                             "status": {"phase": "Healthy", "workloadObservedGeneration": observed}});
+        let mut live_objects = LiveObjects::default();
+        for value in [rollout, deployment] {
+            let object = Manifest(value.clone()).object();
+            live_objects.insert(&object, Some(LiveObject { value, readiness: Readiness::Ready, is_partial: false }));
+        }
+        apply_readiness_overrides("web", &[], |_| None, &mut live_objects).await;
+        assert_eq!(live_objects.0.remove(0).1.unwrap().readiness.is_ready_or_unchecked(), is_ready);
+    }
+}
