@@ -196,7 +196,8 @@ impl Applier {
         {
             let objects = ctx.desired.objects.iter().filter_map(|target| ctx.live_objects.get(&target.object));
             let unready = objects.filter(|live| !live.readiness.is_ready_or_unchecked()).collect();
-            observation.pod_state = Box::pin(classifier.classify_objects(unready)).await;
+            let may_read = |target: &AssignedWorkload| self.policy.check_images(target).is_none();
+            observation.pod_state = Box::pin(classifier.classify_objects(unready, may_read)).await;
         }
     }
 

@@ -300,12 +300,21 @@ pub(super) fn restarts_always(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).is_none_or(|policy| policy == "Always")
 }
 
-/// Returns true if the pod is not ready because a container cannot start or keeps terminating.
+/// Returns true if a container of an unready pod cannot start or keeps terminating.
+///
+/// A failed first pull does not count. Registries and kubelets throttle pulls, most of all during a scale-up.
 pub(super) fn has_container_fault(pod: &Pod) -> bool {
+    let Some(status) = &pod.status else { return false };
+    let mut all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     // A container that fails its liveness probe can exit with code 0.
-    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    containers.any(|container| !container.ready && container.restart_count > 0)
-        || pod_fault(pod).is_some_and(|fault| fault.certainty == Certainty::Container)
+    status.container_statuses.iter().flatten().any(|container| !container.ready && container.restart_count > 0)
+        || all.any(|container| !awaits_first_pull(container) && container_fault(container, "", "").is_some())
+}
+
+fn awaits_first_pull(container: &ContainerStatus) -> bool {
+    let reason = container.state.as_ref().and_then(|state| state.waiting.as_ref()?.reason.as_deref());
+    matches!(reason, Some("ErrImagePull" | "ImagePullBackOff" | "RegistryUnavailable"))
+        && container.last_state.as_ref().is_none_or(|state| state.terminated.is_none())
 }
 
 pub(super) fn phase(pod: &Pod) -> &str {

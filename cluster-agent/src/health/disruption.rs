@@ -3,9 +3,9 @@
 //! This applies only to an object that was healthy at the revision and no longer is. The result is `None` whenever the
 //! pods cannot be read or do not explain the object's status, and the hub then assumes a failure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crds::PodState;
+use crds::{AssignedWorkload, PodState, WorkloadKind};
 use k8s_openapi::api::core::v1::{Event, Node, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
@@ -15,17 +15,20 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::causes::{event_time, has_container_fault, phase, restarts_always};
+use super::health;
 use super::inspector::pod_selector;
 use super::live_objects::LiveObject;
-use super::readiness::{Readiness, condition, integer_at, is_status_stale, string_at};
+use super::readiness::{Readiness, condition, integer_at, is_status_stale, items_at, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::objects::is_terminating;
-use crate::cluster::workload::Workload;
+use crate::cluster::workload::{self, Workload};
 use crate::cluster::{call, pods};
 use crate::common::clock::now;
 
 /// Maximum number of nodes to read. If that many nodes of unready pods are all down, the cause is an outage.
 const MAX_NODES: usize = 32;
+/// Maximum number of workloads to read for the Argo CD and Flux objects of one rollout. Each costs a request.
+const MAX_MANAGED_WORKLOADS: usize = 32;
 /// How long an eviction explains a missing pod: several resyncs. Evicted pods and their Events remain much longer.
 const EVICTION_RECENCY_SECONDS: i64 = 60;
 /// The reason with which the kubelet marks a pod that it evicted, and reports the eviction.
@@ -129,12 +132,28 @@ impl PodClassifier<'_> {
     /// Returns the most severe state of the pods of the objects that are not ready.
     ///
     /// An object whose pods explain nothing, such as an `APIService`, is assumed to depend on the other objects.
-    pub async fn classify_objects(&self, unready: Vec<&LiveObject>) -> Option<PodState> {
+    /// `may_read` limits the workloads that an object's status can make the agent read.
+    pub async fn classify_objects(
+        &self,
+        unready: Vec<&LiveObject>,
+        may_read: impl Fn(&AssignedWorkload) -> bool,
+    ) -> Option<PodState> {
+        let mut managed: Vec<_> = unready.iter().flat_map(|live| managed_workloads(&live.value)).collect();
+        managed.retain(may_read);
+        managed.truncate(MAX_MANAGED_WORKLOADS);
         let mut worst = None;
+        for target in &managed {
+            worst = worst.max(self.classify_managed(target).await);
+        }
         for live in &unready {
             worst = worst.max(self.classify_object(&live.value).await);
         }
         worst.filter(|state| *state > PodState::Evicted || !unready.iter().any(|live| has_failed(live)))
+    }
+
+    async fn classify_managed(&self, target: &AssignedWorkload) -> Option<PodState> {
+        let live = workload::read(self.client, target).await.ok()?.filter(|live| !health(live).is_healthy())?;
+        self.classify_workload(&target.namespace, &target.name, &live).await
     }
 
     async fn classify_object(&self, object: &Value) -> Option<PodState> {
@@ -210,7 +229,27 @@ impl PodClassifier<'_> {
 /// that condition can be stale, and the rollout's deadline applies instead.
 fn has_failed(live: &LiveObject) -> bool {
     let timed_out = condition(&live.value, "Progressing").is_some_and(|item| item.reason == "ProgressDeadlineExceeded");
-    is_terminating(&live.value) || (matches!(live.readiness, Readiness::Failed(_)) && !timed_out)
+    // Argo CD reports `Degraded` for a workload's own deadline, and while an autoscaler has no metrics for new pods.
+    let is_inconclusive = timed_out || is_synced_application(&live.value);
+    is_terminating(&live.value) || (matches!(live.readiness, Readiness::Failed(_)) && !is_inconclusive)
+}
+
+fn is_synced_application(object: &Value) -> bool {
+    string_at(object, "/kind") == "Application" && string_at(object, "/status/sync/status") == "Synced"
+}
+
+/// Returns the `apps/v1` workloads in the status of a synced Argo CD `Application`, or in a Flux inventory.
+fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
+    let argo_cd = items_at(object, "/status/resources")
+        .filter(|_| is_synced_application(object))
+        .map(|item| ["/namespace", "/name", "/group", "/kind"].map(|path| string_at(item, path)));
+    let flux = items_at(object, "/status/inventory/entries")
+        .filter_map(|item| <[&str; 4]>::try_from(string_at(item, "/id").split('_').collect::<Vec<_>>()).ok());
+    let workloads = argo_cd.chain(flux).filter_map(|[namespace, name, group, kind]| {
+        let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok().filter(|_| group == "apps")?;
+        Some(AssignedWorkload { kind, namespace: namespace.to_owned(), name: name.to_owned(), images: BTreeMap::new() })
+    });
+    workloads.collect()
 }
 
 /// Returns the label selector of an object's pods, from its spec or from the status that an autoscaler reads.

@@ -54,6 +54,8 @@ async fn classify(objects: &[Value], pods: Vec<Value>, evicted_pod: &str) -> Opt
         let body = match request.uri().split('?').next().and_then(|path| path.rsplit('/').next()) {
             Some("pods") => json!({"metadata": {}, "items": pods}),
             Some("events") => json!({"metadata": {}, "items": [event]}),
+            Some("checkout") => deployment(),
+            Some("healthy") => fixture(DEPLOYMENT, &[]),
             Some("up") => node("True", -9000),
             Some("rebooted") => node("True", -2),
             _ => node("Unknown", -30),
@@ -62,7 +64,8 @@ async fn classify(objects: &[Value], pods: Vec<Value>, evicted_pod: &str) -> Opt
     });
     let live = |value: &Value| LiveObject { readiness: readiness(value), value: value.clone(), is_partial: false };
     let objects: Vec<LiveObject> = objects.iter().map(live).collect();
-    PodClassifier { client: &client, healthy_at: at(-1000) }.classify_objects(objects.iter().collect()).await
+    let may_read = |target: &AssignedWorkload| target.namespace == "shop";
+    PodClassifier { client: &client, healthy_at: at(-1000) }.classify_objects(objects.iter().collect(), may_read).await
 }
 
 fn deployment() -> Value {
@@ -73,6 +76,7 @@ fn deployment() -> Value {
 async fn rule_28_pods_tell_a_disruption_from_a_failure() {
     let pending = with(starting(), "", "status", json!({"phase": "Pending"}));
     let oom = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
+    let pull_after_crash = with(waiting("ErrImagePull"), "/status/containerStatuses/0", "lastState", oom.clone());
     let rows = [
         ("no pod can be created", vec![], Disrupted),
         ("waiting for a node", vec![pending.clone(), starting()], Disrupted),
@@ -86,7 +90,9 @@ async fn rule_28_pods_tell_a_disruption_from_a_failure() {
         ("probe of an old pod", vec![pod("up", -2000, ("False", -2000))], Unready),
         ("probe of a new pod", vec![pod("down", -2000, ("False", -30)), pod("up", -50, ("False", -5))], Unready),
         ("crash in a scale-up", vec![pending, waiting("CrashLoopBackOff")], Crashing),
-        ("image pull", vec![waiting("ImagePullBackOff")], Crashing),
+        ("throttled pulls", vec![waiting("ErrImagePull"), waiting("ImagePullBackOff")], Disrupted),
+        ("pull after a crash", vec![pull_after_crash], Crashing),
+        ("missing Secret", vec![waiting("CreateContainerConfigError")], Crashing),
         ("liveness", vec![with(starting(), "/status/containerStatuses/0", "restartCount", json!(1))], Crashing),
         ("restarted", vec![with(starting(), "/status/containerStatuses/0", "lastState", oom)], Crashing),
     ];
@@ -121,5 +127,29 @@ async fn rule_28_other_kinds_are_disrupted_only_if_pods_explain_their_status() {
     ];
     for (objects, pod, expected) in rows {
         assert_eq!(classify(&objects, vec![pod], "").await, expected, "{objects:?}");
+    }
+}
+
+/// Argo CD can report `Degraded` during a scale-up (argoproj/argo-cd#6287).
+#[tokio::test]
+async fn rule_28_argo_cd_and_flux_objects_are_classified_by_their_workloads() {
+    let application = |sync: &str, namespace: &str, name: &str| {
+        let resources = [json!({"group": "apps", "kind": "Deployment", "namespace": namespace, "name": name})];
+        json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
+               "status": {"sync": {"status": sync}, "health": {"status": "Degraded"}, "resources": resources}})
+    };
+    let entries = json!([{"id": "_shop__Namespace"}, {"id": "shop_checkout_apps_Deployment"}]);
+    let kustomization = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
+                               "status": {"inventory": {"entries": entries}}});
+    let rows = [
+        (application("Synced", "shop", "checkout"), starting(), Some(Disrupted)),
+        (application("Synced", "shop", "checkout"), waiting("CrashLoopBackOff"), Some(Crashing)),
+        (application("Synced", "shop", "healthy"), starting(), None),
+        (application("Synced", "forbidden", "checkout"), starting(), None),
+        (application("OutOfSync", "shop", "checkout"), starting(), None),
+        (kustomization, starting(), Some(Disrupted)),
+    ];
+    for (object, pod, expected) in rows {
+        assert_eq!(classify(std::slice::from_ref(&object), vec![pod], "").await, expected, "{object}");
     }
 }
