@@ -1,8 +1,9 @@
-//! Queries beyond a plain rate: baselines, idle series, and MetricsQL behind a tenant's path.
+//! Queries beyond a plain rate: baselines, idle series, MetricsQL behind a tenant's path, and strict proxies.
 
 use axum::Router;
 use axum::extract::RawQuery;
-use axum::routing::post;
+use axum::http::StatusCode;
+use axum::routing::{get, post};
 use crds::Phase;
 use e2e::playground::Playground;
 use serde_json::json;
@@ -18,7 +19,10 @@ const METRICSQL: &str =
 #[test]
 fn rule_25_27_baselines_idle_series_and_dialects_are_measured() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
+        let address = start_strict_proxy(playground.prometheus().unwrap().url()).await;
+        add_source(playground, json!({"name": "strict", "address": address})).await;
         tokio::join!(
+            strict_source_is_measured(playground),
             baseline_by_offset_is_measured(playground),
             failing_series_outweighs_idle_one(playground),
             idle_series_does_not_block(playground),
@@ -56,8 +60,7 @@ async fn metricsql_runs_once_the_source_declares_it(playground: &Playground) {
     let invalid = wait_for_reason(playground, "dialect", "Invalid").await;
     assert_contains_all(&invalid.waiting_on.unwrap().message, &["histogram_share", "set queryLanguage"]);
     let address = format!("{}/select/0:1/prometheus/api/v1/query?extra_label=team=shop", fake_victoria_metrics().await);
-    let source = json!({"name": "tenant", "address": address, "queryLanguage": "MetricsQL"});
-    playground.configure(|config| config["prometheus"]["sources"].as_array_mut().unwrap().push(source)).await.unwrap();
+    add_source(playground, json!({"name": "tenant", "address": address, "queryLanguage": "MetricsQL"})).await;
     // The spec is unchanged, so only the reloaded configuration can make it valid.
     wait_for_reason(playground, "dialect", "WorkloadMissing").await;
     run(playground, "dialect", &manifest, Phase::Succeeded).await;
@@ -71,11 +74,44 @@ async fn fake_victoria_metrics() -> String {
         let series = Vec::from_iter(is_expected.then(|| json!({"metric": {}, "value": [1, "0.99"]})));
         json!({"status": "success", "isPartial": false, "data": {"resultType": "vector", "result": series}}).to_string()
     };
+    serve(Router::new().route("/select/0:1/prometheus/api/v1/query", post(respond))).await
+}
+
+/// The source forbids POST, like Thanos behind an RBAC proxy (`prometheus/client_golang#1619`). It also rejects unknown
+/// parameters, like Google's managed Prometheus (`pyrra-dev/pyrra#1063`).
+async fn strict_source_is_measured(playground: &Playground) {
+    let query = format!("sum(rate({ERRORS}[{{{{window}}}}]))");
+    let manifest = manifest("strict", "v2-e300", "prometheus: {source: strict}", (&query, "value < 0.5"));
+    run(playground, "strict", &manifest, Phase::RolledBack).await;
+}
+
+/// Starts a proxy that forwards only GET requests with standard parameters. Returns its host and port.
+async fn start_strict_proxy(upstream: &str) -> String {
+    let (client, upstream) = (reqwest::Client::builder().tls_certs_only([]).build().unwrap(), upstream.to_owned());
+    let forward = move |RawQuery(parameters): RawQuery| async move {
+        let parameters = parameters.unwrap_or_default();
+        for pair in parameters.split('&') {
+            let (name, _) = pair.split_once('=').unwrap();
+            if !matches!(name, "query" | "time" | "timeout") {
+                let message = format!("Invalid JSON payload received. Unknown name \"{name}\"");
+                return (StatusCode::BAD_REQUEST, json!({"error": {"code": 400, "message": message}}).to_string());
+            }
+        }
+        let response = client.get(format!("{upstream}/api/v1/query?{parameters}")).send().await.unwrap();
+        (response.status(), response.text().await.unwrap())
+    };
+    serve(Router::new().route("/api/v1/query", get(forward).post(async || StatusCode::FORBIDDEN))).await
+}
+
+async fn serve(router: Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let router = Router::new().route("/select/0:1/prometheus/api/v1/query", post(respond));
     tokio::spawn(async move { axum::serve(listener, router).await });
     address
+}
+
+async fn add_source(playground: &Playground, source: serde_json::Value) {
+    playground.configure(|config| config["prometheus"]["sources"].as_array_mut().unwrap().push(source)).await.unwrap();
 }
 
 async fn impossible_range_is_invalid(playground: &Playground) {

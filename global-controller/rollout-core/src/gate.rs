@@ -295,6 +295,14 @@ impl Rule {
         matches!(self, Self::Drop { .. })
     }
 
+    /// Returns whether each query of the rule must return a single series.
+    pub(crate) fn requires_one_series(&self) -> bool {
+        match self {
+            Self::SuccessRate { .. } | Self::Drop { .. } => true,
+            Self::Values { condition, .. } => condition.requires_one_series(),
+        }
+    }
+
     /// Returns all query templates of the rule.
     pub(crate) fn templates(&self) -> Vec<&Template> {
         match self {

@@ -28,6 +28,8 @@ pub(super) struct Source {
     authorization: Authorization,
     permits: Semaphore,
     breaker: Mutex<CircuitBreaker>,
+    /// The last failure that the breaker counted, which explains an open circuit.
+    last_failure: Mutex<String>,
     metrics: QueryMetrics,
 }
 
@@ -39,6 +41,7 @@ impl Source {
             authorization: Authorization::new(config.credentials.clone(), secrets, CredentialPurpose::Prometheus),
             permits: Semaphore::new(config.max_concurrent),
             breaker: Mutex::new(CircuitBreaker::new(config.timeout)),
+            last_failure: Mutex::default(),
             config,
             metrics,
         }
@@ -64,7 +67,7 @@ impl Source {
     }
 
     async fn query_with_retries(&self, request: QueryRequest<'_>, deadline: Instant) -> QueryResponse {
-        let mut last_response = QueryResponse::failed(QueryFailure::CircuitOpen);
+        let mut last_response = QueryResponse::failed(QueryFailure::CircuitOpen(self.last_failure.lock().clone()));
         let mut backoff = Backoff::new(INITIAL_BACKOFF, Duration::MAX);
         for retries_left in (0..=self.config.retries).rev() {
             // Check this before the breaker, because a local misconfiguration says nothing about the server.
@@ -78,7 +81,7 @@ impl Source {
             let (response, health) = self.attempt(&client, authorization, request, deadline).await;
             match health {
                 ServerHealth::Healthy => self.with_breaker(CircuitBreaker::record_success),
-                ServerHealth::Unhealthy => self.with_breaker(|breaker| breaker.record_failure(Instant::now())),
+                ServerHealth::Unhealthy => self.record_failure(&response),
                 ServerHealth::Unknown => {}
             }
             let delay = backoff.next_delay();
@@ -89,6 +92,17 @@ impl Source {
             tokio::time::sleep(delay).await;
         }
         last_response
+    }
+
+    fn record_failure(&self, response: &QueryResponse) {
+        if let QueryResponse::Instant(QueryOutput::Failed(failure)) = response {
+            *self.last_failure.lock() = match failure {
+                // The server's message may quote another tenant's query.
+                QueryFailure::Http { status, .. } => format!("server returned HTTP {status}"),
+                _ => failure.to_string(),
+            };
+        }
+        self.with_breaker(|breaker| breaker.record_failure(Instant::now()));
     }
 
     async fn prepare_client(&self) -> Result<(Client, Option<HeaderValue>), QueryFailure> {

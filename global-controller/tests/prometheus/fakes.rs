@@ -62,7 +62,7 @@ async fn rule_27_unresponsive_server_times_out_and_opens_the_circuit() {
     assert_eq!(expect_failure(&sources, "1").await, QueryFailure::Timeout);
     assert_eq!(new_attempts(), 2);
     assert_eq!(expect_failure(&sources, "1").await, QueryFailure::Timeout);
-    assert_eq!(expect_failure(&sources, "1").await, QueryFailure::CircuitOpen);
+    assert_eq!(expect_failure(&sources, "1").await, QueryFailure::CircuitOpen(QueryFailure::Timeout.to_string()));
     assert_eq!(new_attempts(), 1, "there was a sixth attempt");
 }
 
@@ -93,13 +93,13 @@ async fn credentials_are_sent_and_a_rejection_is_not_retried() {
     let recorded = Arc::clone(&received_headers);
     let address = start_fake_server(move |request: Request| {
         recorded.lock().unwrap().push(request.headers().clone());
-        async { (StatusCode::FORBIDDEN, "no").into_response() }
+        async { (StatusCode::UNAUTHORIZED, "no").into_response() }
     })
     .await;
     let headers = Headers([("X-Scope-OrgID".to_owned(), "shop".to_owned())].into());
     let config = SourceConfig { credentials: Credentials::BearerFile(token), headers, retries: 5, ..config(&address) };
     let failure = expect_failure(&sources(config), "1").await;
-    assert!(matches!(failure, QueryFailure::Http { status: 403, .. }), "{failure:?}");
+    assert!(matches!(failure, QueryFailure::Http { status: 401, .. }), "{failure:?}");
     let received_headers = received_headers.lock().unwrap();
     assert_eq!(received_headers.len(), 1);
     assert_eq!(received_headers[0]["authorization"], "Bearer hunter2");

@@ -94,7 +94,8 @@ async fn rule_27_outage_opens_the_circuit_and_recovery_closes_it() {
         let causes: &[&str] = if attempt == 0 { &["refused", "closed", "reset", "broken pipe"] } else { &["refused"] };
         assert!(causes.iter().any(|cause| message.to_lowercase().contains(cause)), "{message}");
     }
-    assert_eq!(expect_failure(&sources, "1").await, QueryFailure::CircuitOpen);
+    let failure = expect_failure(&sources, "1").await;
+    assert!(matches!(&failure, QueryFailure::CircuitOpen(cause) if cause.contains("refused")), "{failure:?}");
 
     prometheus.part().start().await.unwrap();
     wait_for("the circuit to close", TIMEOUT, || async {

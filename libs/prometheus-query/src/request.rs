@@ -7,7 +7,8 @@ use reqwest::{Client, RequestBuilder};
 
 use crate::address::Address;
 use crate::response::{
-    AttemptResult, QueryFailure, QueryResponse, ServerHealth, parse_response, truncate_message, with_causes,
+    AttemptResult, QueryFailure, QueryOutput, QueryResponse, ServerHealth, parse_response, truncate_message,
+    with_causes,
 };
 use crate::times::EvalTimes;
 
@@ -53,18 +54,35 @@ pub async fn send_query(
     };
     parameters.push(("query", request.query.to_owned()));
     parameters.push(("timeout", format!("{}ms", server_timeout_millis(time_limit))));
-    parameters.extend(EXACT_RESULTS.map(|(name, value)| (name, value.to_owned())));
     let url = address.endpoint(endpoint);
-    let mut form = url.clone();
-    form.query_pairs_mut().clear().extend_pairs(&parameters);
-    let post = client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let requests = [post.body(form.query().unwrap_or_default().to_owned()), client.get(url).query(&parameters)];
-    let [post, get] = requests.map(|request| match &authorization {
-        Some(value) => request.header(AUTHORIZATION, value),
-        None => request,
-    });
+    let send = |parameters: &[(&str, String)]| {
+        let mut form = url.clone();
+        form.query_pairs_mut().clear().extend_pairs(parameters);
+        let post = client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let requests =
+            [post.body(form.query().unwrap_or_default().to_owned()), client.get(url.clone()).query(parameters)];
+        let [post, get] = requests.map(|request| match &authorization {
+            Some(value) => request.header(AUTHORIZATION, value),
+            None => request,
+        });
+        execute(post, get)
+    };
+    let mut extended = parameters.clone();
+    extended.extend(EXACT_RESULTS.map(|(name, value)| (name, value.to_owned())));
+    let attempt = async {
+        let result = send(&extended).await;
+        if rejects_extensions(&result.0) { send(&parameters).await } else { result }
+    };
     let timed_out = (QueryResponse::failed(QueryFailure::Timeout), ServerHealth::Unhealthy);
-    tokio::time::timeout(time_limit, execute(post, get)).await.unwrap_or(timed_out)
+    tokio::time::timeout(time_limit, attempt).await.unwrap_or(timed_out)
+}
+
+/// Returns whether the server rejected a parameter of [`EXACT_RESULTS`] by name, as Google's managed Prometheus does.
+fn rejects_extensions(response: &QueryResponse) -> bool {
+    let QueryResponse::Instant(QueryOutput::Failed(QueryFailure::Http { status: 400, message })) = response else {
+        return false;
+    };
+    EXACT_RESULTS.iter().any(|(name, _)| message.contains(*name))
 }
 
 /// Returns the timeout to send to the server, in milliseconds.
@@ -73,10 +91,10 @@ fn server_timeout_millis(time_limit: Duration) -> i64 {
 }
 
 /// Sends the query and reads the whole response. Uses POST, because queries may be long, and falls back to GET if the
-/// server does not support it.
+/// server does not support it, or if an RBAC proxy forbids it as a write.
 async fn execute(post: RequestBuilder, get: RequestBuilder) -> AttemptResult {
     let response = match post.send().await {
-        Ok(rejected) if matches!(rejected.status().as_u16(), 405 | 501) => get.send().await,
+        Ok(rejected) if matches!(rejected.status().as_u16(), 403 | 405 | 501) => get.send().await,
         other => other,
     };
     let response = match response {

@@ -16,6 +16,8 @@ const MAX_PAGE_BYTES: usize = 4096;
 
 /// Prefix of informational notices that Prometheus before 3.0 and Thanos send as warnings.
 const INFO_PREFIX: &str = "PromQL info";
+/// Prefix of warnings about the query itself, such as a `histogram_quantile` without the label `le`.
+const QUERY_WARNING_PREFIX: &str = "PromQL warning";
 
 /// Labels of a series.
 pub type Labels = BTreeMap<String, String>;
@@ -63,9 +65,9 @@ pub enum QueryFailure {
     /// The response is not in the Prometheus API format.
     #[error("invalid response: {0}")]
     InvalidResponse(String),
-    /// The circuit breaker is open after repeated failures.
-    #[error("circuit breaker open after repeated server failures")]
-    CircuitOpen,
+    /// The circuit breaker is open after repeated failures. Contains the last of them.
+    #[error("circuit breaker open: {0}")]
+    CircuitOpen(String),
     /// The source's concurrency limit was reached until the deadline.
     #[error("too many concurrent queries to the server")]
     Busy,
@@ -85,7 +87,7 @@ impl QueryFailure {
     /// Returns whether the cause is an outage or overload of the server, and not the query or the configuration.
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Timeout | Self::Unreachable(_) | Self::Warning(_) | Self::CircuitOpen | Self::Busy => true,
+            Self::Timeout | Self::Unreachable(_) | Self::Warning(_) | Self::CircuitOpen(_) | Self::Busy => true,
             Self::Http { status, .. } => matches!(status, 408 | 429 | 500..),
             Self::BadQuery(_)
             | Self::TooLarge { .. }
@@ -105,7 +107,7 @@ impl QueryFailure {
             Self::TooLarge { .. } => "too_large",
             Self::Warning(_) => "warning",
             Self::InvalidResponse(_) => "invalid_response",
-            Self::CircuitOpen => "circuit_open",
+            Self::CircuitOpen(_) => "circuit_open",
             Self::Busy => "busy",
             Self::Misconfigured(_) => "misconfigured",
             Self::UnknownSource(_) => "unknown_source",
@@ -271,7 +273,9 @@ impl ResponseWarnings {
         if self.is_partial == Some(true) {
             messages.push("isPartial: some storage nodes did not respond");
         }
-        (!messages.is_empty()).then(|| QueryFailure::Warning(truncate_message(&messages.join("; "))))
+        let blames_query = messages.iter().all(|message| message.starts_with(QUERY_WARNING_PREFIX));
+        let failure = if blames_query { QueryFailure::BadQuery } else { QueryFailure::Warning };
+        (!messages.is_empty()).then(|| failure(truncate_message(&messages.join("; "))))
     }
 }
 
@@ -400,6 +404,13 @@ mod tests {
                 assert_eq!(health, ServerHealth::Healthy);
             }
         }
+    }
+
+    #[test]
+    fn rule_26_warning_about_the_query_is_not_an_outage() {
+        let body = r#"{"status":"success","data":{"resultType":"vector","result":[]},
+            "warnings":["PromQL warning: bucket label \"le\" is missing or has a malformed value"]}"#;
+        assert!(!failed(200, body).0.is_outage());
     }
 
     #[test]

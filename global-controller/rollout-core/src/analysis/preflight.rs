@@ -7,7 +7,7 @@ use crds::{Verdict, short_sha256};
 
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source;
-use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, QueryTarget};
+use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryTarget};
 use crate::model::decision::MAX_MEMBERS_PER_DECISION;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally};
@@ -35,7 +35,7 @@ pub enum Finding {
     Pending,
     /// The source is unreachable, and the member's workload is healthy.
     SourceUnreachable,
-    /// The source rejected a query.
+    /// The source rejected a query, or the gate could not evaluate its result.
     QueryRejected,
     /// A placeholder has no value.
     PlaceholderUnresolved,
@@ -176,15 +176,16 @@ impl<'a> Preflight<'a> {
         short_sha256(&serde_json::to_string(&(&self.gate.source, watchdog, texts)).unwrap_or_default())
     }
 
-    /// Returns the metric names and the queries for a member, or `None` if a placeholder has no value.
-    fn queries(&self, member: &str) -> Option<(Vec<String>, Vec<Query>)> {
+    /// Returns the metrics and the queries for a member, or `None` if a placeholder has no value.
+    fn queries(&self, member: &str) -> Option<(Vec<PreflightMetric>, Vec<Query>)> {
         // A comparison repeats the queries of the success rate.
         let metrics = self.gate.metrics.iter().filter(|metric| !metric.rule.is_comparison());
         let queries = metrics.flat_map(|metric| {
             let scope = (self.inputs, self.gate.is_per_member(metric).then_some(member));
             let render = move |template: &Template| {
                 let query = self.run.render_query(&template.without_fallbacks(), scope, WINDOW_SECONDS);
-                Some((metric.name.clone(), query.ok()?))
+                let requires_one_series = metric.rule.requires_one_series();
+                Some((PreflightMetric { name: metric.name.clone(), requires_one_series }, query.ok()?))
             };
             metric.rule.templates().into_iter().map(render)
         });

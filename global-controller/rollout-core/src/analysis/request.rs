@@ -63,26 +63,51 @@ pub struct MeasurementRequest {
 pub(crate) struct PreflightCheck {
     /// Identifies the source and the queries, so that a result for other queries does not count.
     pub hash: String,
-    /// The name of each query's metric.
-    pub metrics: Vec<String>,
+    /// The metric of each query.
+    pub metrics: Vec<PreflightMetric>,
     /// Why alerts for the member could be missed, if its watchdog is overdue.
     pub missing_watchdog: Option<String>,
 }
 
+/// The metric that a query of a preflight belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PreflightMetric {
+    pub name: String,
+    pub requires_one_series: bool,
+}
+
+impl PreflightMetric {
+    /// Returns what is wrong with a result. `Fail` is a rejected query, `Inconclusive` an unreachable source and
+    /// `NoData` an empty result.
+    fn find_problem(&self, result: &PrometheusResult) -> Option<(Verdict, String)> {
+        let name = &self.name;
+        match result {
+            PrometheusResult::Failed(reason) => Some((Verdict::Fail, format!("{name}: {reason}"))),
+            PrometheusResult::Unavailable(reason) => Some((Verdict::Inconclusive, format!("{name}: {reason}"))),
+            PrometheusResult::Values(values) if values.is_empty() => Some((Verdict::NoData, name.clone())),
+            PrometheusResult::Values(values) => {
+                // Every measurement would be inconclusive, and a bad revision would stay on the member.
+                let count = values.iter().filter(|value| !value.is_nan()).count();
+                (self.requires_one_series && count > 1)
+                    .then(|| (Verdict::Fail, format!("{name}: {count} series, expected 1; aggregate the query")))
+            }
+        }
+    }
+}
+
 impl PreflightCheck {
-    /// Returns the worst result and the index of its query. `Fail` is a rejected query, `Inconclusive` an unreachable
-    /// source and `NoData` an empty result.
+    /// Returns the worst result and the index of the first query that has it.
     fn measure(&self, results: &[PrometheusResult]) -> (Measurement, Option<usize>) {
         let find = |wanted: Verdict| {
-            results.iter().zip(&self.metrics).enumerate().find_map(|(index, (result, metric))| {
-                let (verdict, detail) = match result {
-                    PrometheusResult::Failed(reason) => (Verdict::Fail, format!("{metric}: {reason}")),
-                    PrometheusResult::Unavailable(reason) => (Verdict::Inconclusive, format!("{metric}: {reason}")),
-                    PrometheusResult::Values(values) if values.is_empty() => (Verdict::NoData, metric.clone()),
-                    PrometheusResult::Values(_) => return None,
-                };
-                (verdict == wanted).then(|| (Measurement::new(verdict, &format!("metric {detail}")), Some(index)))
-            })
+            let found = results.iter().zip(&self.metrics).enumerate().filter_map(|(index, (result, metric))| {
+                let (verdict, detail) = metric.find_problem(result)?;
+                (verdict == wanted).then(|| (index, format!("metric {detail}")))
+            });
+            let (indices, mut details): (Vec<usize>, Vec<String>) = found.unzip();
+            details.dedup();
+            // A failure holds the run, so the next one is reported once the first is fixed. A warning does not.
+            let detail = if wanted == Verdict::NoData { details.join(", ") } else { details.first()?.clone() };
+            Some((Measurement::new(wanted, &detail), Some(*indices.first()?)))
         };
         find(Verdict::Fail)
             .or_else(|| find(Verdict::Inconclusive))

@@ -123,7 +123,7 @@ pub(crate) fn find_variable(text: &str) -> Option<String> {
     })
 }
 
-/// Removes each `or vector(N)` and `or on() vector(N)`, which would hide that a selector matches nothing.
+/// Removes each `or vector(N)`, `or on() vector(N)` and `default N`, which would hide that a selector matches nothing.
 fn remove_fallbacks(text: &str) -> String {
     fn strip_word<'t>(text: &'t str, word: &str) -> Option<&'t str> {
         let (start, end) = text.trim_end().split_at_checked(text.trim_end().len().checked_sub(word.len())?)?;
@@ -141,6 +141,18 @@ fn remove_fallbacks(text: &str) -> String {
             kept.extend([before, "vector"]);
             rest = after;
         }
+    }
+    remove_defaults(&(kept + rest))
+}
+
+/// Removes each `default N` of `MetricsQL`.
+fn remove_defaults(text: &str) -> String {
+    let (mut kept, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("default ") {
+        let (number, tail) = after.split_at(after.find([' ', '\n', ')', ',']).unwrap_or(after.len()));
+        let is_fallback = before.ends_with(char::is_whitespace) && number.parse::<f64>().is_ok();
+        kept.extend([before, if is_fallback { "" } else { "default " }]);
+        rest = if is_fallback { tail } else { after };
     }
     kept + rest
 }
@@ -215,7 +227,7 @@ impl Template {
         )
     }
 
-    /// Returns the template without `or vector(N)`, so that its result is empty if its selectors match nothing.
+    /// Returns the template without constant fallbacks, so that its result is empty if its selectors match nothing.
     pub(crate) fn without_fallbacks(&self) -> Self {
         let strip =
             |part: &Part| if let Part::Text(text) = part { Part::Text(remove_fallbacks(text)) } else { part.clone() };
@@ -371,6 +383,8 @@ mod tests {
         for (text, expected) in [
             ("sum(a) or vector(0)", "sum(a) "),
             ("(a OR on () vector( 1.5 )) / (b or\nvector(1))", "(a ) / (b )"),
+            ("(a default 0) / b default 1.5", "(a ) / b "),
+            ("is_default -1 default b", "is_default -1 default b"),
             ("a or vector(time())", "a or vector(time())"),
             ("vector(1) or vector_events", "vector(1) or vector_events"),
         ] {

@@ -148,6 +148,26 @@ fn rule_26_failed_preflight_holds_the_first_step_until_the_source_answers() {
 }
 
 #[test]
+fn rule_26_several_series_hold_unless_the_condition_aggregates_them() {
+    let (per_pod, by_value) = (PrometheusResult::Values(vec![0.1, 0.2]), analysis("Hub", "errors"));
+    for analysis in ["", by_value.as_str()] {
+        let mut sim = fleet(analysis, &[]);
+        assert_eq!(plan(&sim, &per_pod).waiting_on.unwrap().reason, "QueryRejected");
+        sim.stub_preflight("m2", per_pod.clone());
+        assert_state(&mut sim, 10, "QueryRejected", 0);
+        sim.edit(|spec| spec.analysis = Some(by_value.replace("value <", "max <")));
+        assert_state(&mut sim, 30, "Pause", 2);
+    }
+}
+
+#[test]
+fn rule_26_warning_names_every_empty_metric() {
+    let sim = fleet("{successRate: {}, metrics: [{name: lag, query: lag, condition: value < 1}]}", &[]);
+    let warnings = plan(&sim, &PrometheusResult::Values(Vec::new())).warnings.concat();
+    assert!(warnings.contains("metric success-rate") && warnings.contains("metric lag"), "{warnings}");
+}
+
+#[test]
 fn rule_26_later_member_needs_a_recent_preflight() {
     let mut sim = fleet(&analysis("Hub", "errors"), &[]);
     sim.edit(|spec| (spec.max_concurrency, spec.min_ready_seconds) = (Some("1".to_owned()), Some(100)));
