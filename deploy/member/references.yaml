@@ -1,3 +1,3 @@
-# The field in which Kustomize resolves the variable that kustomization.yaml defines.
+# The field in which Kustomize resolves the variables that kustomization.yaml defines.
 varReference:
 - {kind: ValidatingAdmissionPolicy, path: spec/matchConditions/expression}

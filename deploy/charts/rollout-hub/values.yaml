@@ -15,7 +15,7 @@ hubMember: hub
 image:
   # Controller image repository.
   repository: registry.example.com/global-controller
-  # Image tag. Defaults to the chart's `appVersion`.
+  # Image tag, or `TAG@sha256:DIGEST`. Defaults to the chart's `appVersion`.
   tag: ""
   # Image digest (`sha256:...`). Takes precedence over the tag. Requires a digest in `agents.image` too.
   digest: ""
@@ -117,6 +117,10 @@ agents:
   service:
     # Service type. Member clusters outside the hub need `LoadBalancer` or `NodePort`.
     type: LoadBalancer
+    # Fixed node port, for use in `agents.address` or behind an external load balancer. 0 lets Kubernetes choose.
+    nodePort: 0
+    # Load balancer implementation, for example `service.k8s.aws/nlb`. Kubernetes does not allow changing it later.
+    loadBalancerClass: ""
     # CIDRs that may connect to the load balancer, such as the egress addresses of the member clusters. If empty, any
     # address may connect.
     loadBalancerSourceRanges: []
@@ -291,6 +295,10 @@ tolerations: []
 affinity: {}
 # Spread constraints for all pods, which replace the chart's own. `labelSelector` defaults to the pod's component.
 topologySpreadConstraints: []
+# DNS settings of all pods, for example `{options: [{name: ndots, value: "3"}]}`.
+dnsConfig: {}
+# Additional `/etc/hosts` entries for all pods, for example `[{ip: 10.0.0.7, hostnames: [rollout.example.com]}]`.
+hostAliases: []
 # Additional labels for all objects and pods. Selectors and volume claims do not get them.
 commonLabels: {}
 # Security context of all pods, in addition to `runAsNonRoot` and the default seccomp profile. On OpenShift, which

@@ -22,7 +22,7 @@ hub:
 image:
   # Agent image repository.
   repository: registry.example.com/cluster-agent
-  # Image tag. Defaults to the chart's `appVersion`.
+  # Image tag, or `TAG@sha256:DIGEST`. Defaults to the chart's `appVersion`.
   tag: ""
   # Image digest (`sha256:...`). Takes precedence over the tag.
   digest: ""
@@ -152,6 +152,10 @@ tolerations:
   effect: NoSchedule
 # Affinity for the agent pods.
 affinity: {}
+# DNS settings of the agent pods, for example `{options: [{name: ndots, value: "3"}]}`.
+dnsConfig: {}
+# Additional `/etc/hosts` entries for the agent pods, for example `[{ip: 10.0.0.7, hostnames: [rollout.example.com]}]`.
+hostAliases: []
 # Additional labels for all objects and pods. Selectors and volume claims do not get them.
 commonLabels: {}
 # Security context of the agent pods, in addition to `runAsNonRoot` and the default seccomp profile. On OpenShift, which

@@ -157,6 +157,8 @@ async fn proxy_login_requires_a_secret_and_ports_can_be_restricted() {
         {"ports": [{"port": "dashboard", "protocol": "TCP"}], "from": [{"podSelector": {"matchLabels": {"app": "proxy"}}}]},
     ]);
     assert_eq!(find(&objects, "NetworkPolicy", "global-controller")["spec"]["ingress"], rules);
+    let classed = render_hub(&["agents.service.loadBalancerClass=example.com/lb"]).await.unwrap();
+    assert_eq!(find(&classed, "Service", "global-controller")["spec"]["loadBalancerClass"], "example.com/lb");
     for (service, range) in [("global-controller-dashboard", "10.1.0.0/16"), ("global-controller", "10.2.0.0/16")] {
         assert_eq!(find(&objects, "Service", service)["spec"]["loadBalancerSourceRanges"], json!([range]));
     }

@@ -9,17 +9,24 @@ cannot read values.yaml, so `make bases` copies the defaults to files/defaults.y
 {{- include "rollout-hub.fillAbsent" (list $values (.Files.Get "files/defaults.yaml" | fromYaml)) -}}
 {{- $_ := set $values "namespace" ($values.namespace | default .Release.Namespace) -}}
 {{- /* Other subcharts share the global values, and may expect another type under the same key. */ -}}
-{{- range $key := list "commonLabels" "imagePullSecrets" "nodeSelector" "priorityClassName" -}}
+{{- range $key := list "commonLabels" "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" -}}
 {{- $global := index ($values.global | default dict) $key -}}
-{{- if and (not (get $values $key)) (eq (kindOf $global) (kindOf (get $values $key))) -}}
-{{- $_ := set $values $key $global -}}
+{{- $own := index $values $key -}}
+{{- if and (kindIs "map" $own) (kindIs "map" $global) -}}
+{{- include "rollout-hub.fillAbsent" (list $own $global) -}}
+{{- else if and (kindIs "slice" $own) (kindIs "slice" $global) -}}
+{{- $_ := set $values $key (concat $own $global | uniq) -}}
+{{- else if and (kindIs "string" $own) (kindIs "string" $global) -}}
+{{- $_ := set $values $key ($own | default $global) -}}
 {{- end -}}
 {{- end -}}
 {{- $secrets := list -}}
 {{- range $values.imagePullSecrets -}}
 {{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) -}}
 {{- end -}}
-{{- $_ := set $values "imagePullSecrets" $secrets -}}
+{{- $_ := set $values "imagePullSecrets" (uniq $secrets) -}}
+{{- /* Renovate pins an image by writing TAG@DIGEST into the tag. */ -}}
+{{- $_ := set $values.image "digest" ($values.image.digest | default (regexFind "sha256:.*" (toString $values.image.tag))) -}}
 {{- end }}
 
 {{- /* Takes a map and its defaults. Unlike `merge`, keeps false, 0 and empty values. */ -}}
@@ -88,6 +95,7 @@ The template of every pod, with all values that apply to pods. Takes:
   spec         the pod's own fields as YAML, with one container
   resources    the container's resources
   extraArgs    optional arguments to append
+  labels       optional labels, which `podLabels` cannot replace
   annotations  optional annotations, which `podAnnotations` cannot replace
   overrides    optional values that replace the top-level ones for this pod
 */ -}}
@@ -103,7 +111,7 @@ The template of every pod, with all values that apply to pods. Takes:
 {{- $_ := set $container "imagePullPolicy" $values.image.pullPolicy -}}
 {{- with .resources }}{{ $_ := set $container "resources" . }}{{ end -}}
 
-{{- range $key := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" -}}
+{{- range $key := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "dnsConfig" "hostAliases" -}}
 {{- with get $overrides $key | default (get $values $key) }}{{ $_ := set $spec $key (deepCopy .) }}{{ end -}}
 {{- end -}}
 {{- include "rollout-hub.fillAbsent" (list $spec (dict "nodeSelector" (dict "kubernetes.io/os" "linux"))) -}}
@@ -133,7 +141,7 @@ The template of every pod, with all values that apply to pods. Takes:
 {{- include "rollout-hub.extendList" (list $spec "volumes" "name" $extra.extraVolumes) -}}
 {{- $_ := set $container "args" (concat $container.args (.extraArgs | default list)) -}}
 
-{{- $metadata := dict "labels" (merge (deepCopy $selector) (include "rollout-hub.labelsWith" (list .root $values.podLabels) | fromYaml)) -}}
+{{- $metadata := dict "labels" (merge (deepCopy $selector) (.labels | default dict) (include "rollout-hub.labelsWith" (list .root $values.podLabels) | fromYaml)) -}}
 {{- with merge (.annotations | default dict) $values.podAnnotations }}{{ $_ := set $metadata "annotations" . }}{{ end -}}
 {{- dict "metadata" $metadata "spec" $spec | toYaml -}}
 {{- end }}

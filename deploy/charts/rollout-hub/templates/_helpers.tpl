@@ -5,7 +5,7 @@
 {{- /* The agent image. Defaults to the registry path and tag of the controller image. */ -}}
 {{- define "rollout-hub.agentImage" -}}
 {{- if and .Values.image.digest (not (regexMatch "@sha256:[0-9a-f]{64}$" (.Values.agents.image | default ""))) -}}
-{{- fail "image.digest pins only the controller; set agents.image to REPOSITORY@sha256:DIGEST to pin the agent image too" -}}
+{{- fail "the digest in image.digest or image.tag pins only the controller; set agents.image to REPOSITORY@sha256:DIGEST to pin the agent image too" -}}
 {{- end -}}
 {{- $default := printf "%s:%s" (regexReplaceAll "[^/]+$" .Values.image.repository "cluster-agent") (include "rollout-hub.tag" .) -}}
 {{- include "rollout-hub.mirrored" (list . (.Values.agents.image | default $default)) -}}
@@ -68,7 +68,10 @@ type: {{ .type }}
 {{- with .loadBalancerSourceRanges }}
 loadBalancerSourceRanges: {{ toJson . }}
 {{- end }}
-{{- with .externalTrafficPolicy }}
+{{- with and (eq .type "LoadBalancer") .loadBalancerClass }}
+loadBalancerClass: {{ quote . }}
+{{- end }}
+{{- with and (ne .type "ClusterIP") .externalTrafficPolicy }}
 externalTrafficPolicy: {{ . }}
 {{- end }}
 {{- end }}

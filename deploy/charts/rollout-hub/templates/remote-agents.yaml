@@ -12,6 +12,7 @@ metadata:
     {{- include "rollout-hub.labelsWith" (list . (dict "pod-security.kubernetes.io/enforce" "restricted")) | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
 ---
 apiVersion: v1
 kind: ServiceAccount

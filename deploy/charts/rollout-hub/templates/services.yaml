@@ -39,6 +39,9 @@ spec:
   - name: agents
     port: {{ .Values.agents.port }}
     targetPort: agents
+    {{- with and (ne .Values.agents.service.type "ClusterIP") .Values.agents.service.nodePort }}
+    nodePort: {{ . }}
+    {{- end }}
 {{- if .Values.dashboard.exposed }}
 ---
 apiVersion: v1

@@ -91,7 +91,10 @@ spec:
   template:
     {{- $spec := include "rollout-hub.uninstallPodSpec" . }}
     {{- $resources := .Values.uninstall.resources | default .Values.resources }}
-    {{- include "rollout-hub.podTemplate" (dict "root" . "name" $name "spec" $spec "resources" $resources "overrides" .Values.uninstall) | nindent 4 }}
+    {{- /* The sidecar of a service mesh may never exit, which would keep the Job from completing. */}}
+    {{- $labels := dict "sidecar.istio.io/inject" "false" }}
+    {{- $annotations := dict "linkerd.io/inject" "disabled" }}
+    {{- include "rollout-hub.podTemplate" (dict "root" . "name" $name "spec" $spec "resources" $resources "labels" $labels "annotations" $annotations "overrides" .Values.uninstall) | nindent 4 }}
 {{- end }}
 
 {{- define "rollout-hub.uninstallPodSpec" -}}

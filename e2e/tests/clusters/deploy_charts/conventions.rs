@@ -7,7 +7,7 @@ use e2e::playground::charts;
 use e2e::repository;
 use serde_json::{Value, json};
 
-use super::ALL_PODS;
+use super::{ALL_PODS, find};
 use crate::common::agent_token::{StolenToken, Write, core, named};
 use crate::common::assets;
 use crate::common::docs::Shell;
@@ -47,6 +47,8 @@ async fn every_pod_of_both_charts_gets_every_value() {
         ("tolerations", "/spec/tolerations", json!([{"key": "infra"}])),
         ("affinity", "/spec/affinity", json!({"nodeAffinity": {"marker": "set"}})),
         ("imagePullSecrets", "/spec/imagePullSecrets", json!([{"name": "pull"}])),
+        ("dnsConfig", "/spec/dnsConfig", json!({"searches": ["example.com"]})),
+        ("hostAliases", "/spec/hostAliases", json!([{"ip": "10.0.0.7", "hostnames": ["hub"]}])),
         ("commonLabels", "/metadata/labels", json!({"cost-center": "42"})),
         ("podLabels", "/metadata/labels", json!({"team": "platform"})),
         ("podAnnotations", "/metadata/annotations", json!({"owner": "true"})),
@@ -113,8 +115,47 @@ async fn hub_chart_rejects_the_namespaces_of_less_trusted_components() {
     }
 }
 
+/// Applies the hub chart, over the installed one, with the values from these reports:
+///
+/// - qdrant/qdrant-helm#480: a digest in `image.tag` fails the rendering.
+/// - grafana/agent#6416: the node port is random.
+/// - kgateway-dev/kgateway#7488, open-policy-agent/gatekeeper#1978: a mesh sidecar keeps a hook's Job running.
+async fn reported_values_reach_the_api_server(shell: &Shell, dir: &TestDir) {
+    let digest = format!("sha256:{}", "7".repeat(64));
+    let values = json!({
+        "image": {"tag": format!("v1@{digest}")},
+        "agents": {"image": format!("agent:v1@{digest}"), "service": {"type": "NodePort", "nodePort": 30_043}},
+        "podLabels": {"sidecar.istio.io/inject": "true"},
+        "podAnnotations": {"linkerd.io/inject": "enabled"},
+        "uninstall": {"hook": "Always"},
+    });
+    let apply = format!(
+        r#"kubectl -n rollout-system delete job global-controller-uninstall --ignore-not-found
+        helm template rollout-hub "$DEPLOY/charts/rollout-hub" -n rollout-system --set-json='{values}' |
+          kubectl apply --server-side -o json -f - > applied.json"#
+    );
+    shell.run(&apply).await;
+    let applied: Value = serde_json::from_slice(&std::fs::read(dir.path().join("applied.json")).unwrap()).unwrap();
+    let objects = applied["items"].as_array().unwrap();
+    assert_eq!(find(objects, "Service", "global-controller")["spec"]["ports"][0]["nodePort"], 30_043);
+    for (kind, name, istio, linkerd) in [
+        ("StatefulSet", "global-controller", "true", "enabled"),
+        ("Job", "global-controller-uninstall", "false", "disabled"),
+    ] {
+        let pod = &find(objects, kind, name)["spec"]["template"];
+        let mesh = json!({"labels": {"sidecar.istio.io/inject": istio}, "annotations": {"linkerd.io/inject": linkerd}});
+        assert!(includes(&pod["metadata"], &mesh), "{pod}");
+        assert_eq!(
+            pod.pointer(CONTAINER).unwrap()["image"],
+            format!("registry.example.com/global-controller@{digest}")
+        );
+    }
+    let kept = &find(objects, "Namespace", crds::REMOTE_AGENT_NAMESPACE)["metadata"]["annotations"];
+    assert_eq!(kept["kustomize.toolkit.fluxcd.io/prune"], "disabled");
+}
+
 /// A parent chart with a condition, an alias, global values, templates named like those of `helm create hub`, and
-/// subchart versions as Flux produces them.
+/// subchart versions as Flux produces them. A strict schema must accept `global` and `enabled` (helm/helm#10392).
 const PARENT_CHART: &str = r#"
 mkdir -p hub/charts hub/templates
 for chart in hub member; do
@@ -127,8 +168,10 @@ cat > hub/Chart.yaml <<'YAML'
   {name: rollout-member, version: "*", alias: agent, condition: agent.enabled}]}
 YAML
 cat > hub/values.yaml <<'YAML'
-global: {imageRegistry: mirror.example.com/team, imagePullSecrets: [pull], commonLabels: {team: a}, other: 1}
+global: {imageRegistry: mirror.example.com/team, imagePullSecrets: [pull], commonLabels: {team: a}, other: 1,
+  tolerations: [{key: infra}]}
 controller:
+  commonLabels: {tier: hub}
   enabled: true
   podSecurityContext: {enabled: false}
   remoteAgents: {replicas: 1}
@@ -151,12 +194,14 @@ pub(super) async fn other_installation_methods_work(cluster: &ControlPlane, dir:
     let shell =
         Shell::new(dir.path(), &tools).with_env("KUBECONFIG", cluster.kubeconfig()).with_env("HOME", dir.path());
     let shell = shell.with_env("DEPLOY", repository().join("deploy"));
+    reported_values_reach_the_api_server(&shell, dir).await;
     shell.run(PARENT_CHART).await;
     let objects: Vec<Value> =
         crds::yaml::documents(&std::fs::read_to_string(dir.path().join("rendered.yaml")).unwrap()).unwrap();
     for pod in pods(&objects) {
         let expected = json!({"metadata": {"labels": {"team": "a"}},
-            "spec": {"imagePullSecrets": [{"name": "pull"}], "securityContext": {"runAsUser": null, "runAsNonRoot": true}}});
+            "spec": {"imagePullSecrets": [{"name": "pull"}], "tolerations": [{"key": "infra"}],
+                "securityContext": {"runAsUser": null, "runAsNonRoot": true}}});
         let image = pod.pointer(CONTAINER).unwrap()["image"].as_str().unwrap();
         assert!(includes(pod, &expected) && image.starts_with("mirror.example.com/team/"), "{pod}");
     }
@@ -171,7 +216,9 @@ pub(super) async fn other_installation_methods_work(cluster: &ControlPlane, dir:
     let overlay = r#"mkdir overlay && cp -r "$DEPLOY/member" overlay/base
         printf '%s\n' 'namespace: moved' 'resources: [base]' \
           'commonAnnotations: {rollout.example.com/controller-namespace: default}' > overlay/kustomization.yaml
-        kubectl apply --server-side --force-conflicts -k overlay >/dev/null"#;
+        kubectl apply --server-side --force-conflicts -k overlay >/dev/null
+        echo 'namePrefix: prod-' >> overlay/kustomization.yaml
+        kubectl kustomize overlay | grep serviceaccount:moved:prod-cluster-agent"#;
     shell.run(overlay).await;
     let token = StolenToken::of(cluster, "moved", "cluster-agent").await;
     let config_maps = core("moved", "configmaps");
