@@ -58,6 +58,7 @@ pub fn health(workload: &Workload) -> Health {
         available: workload.available,
         healthy,
         partial: healthy && has_old_pods(workload),
+        outdated_pods: has_outdated_pods(workload),
         ..WorkloadObservation::default()
     };
     let message = if is_observed { message(workload, healthy) } else { NOT_OBSERVED_MESSAGE.to_owned() };
@@ -71,6 +72,12 @@ fn required_updated(workload: &Workload) -> i32 {
         Strategy::Partition(partition) => (workload.desired - partition).max(0),
         Strategy::Rolling | Strategy::OnDelete => workload.desired,
     }
+}
+
+/// Returns true unless the status shows that all pods outside the partition have the current template.
+pub fn has_outdated_pods(workload: &Workload) -> bool {
+    let partitioned = workload.desired - required_updated(workload);
+    workload.observed_generation < workload.generation || workload.total - workload.updated > partitioned
 }
 
 /// Returns true if the partition keeps some pods on an older template.

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+79f7e54c
+    rollout.example.com/release: 0.1.0+66a4a02a
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -643,6 +643,11 @@ spec:
                     description: The workload's status.observedGeneration.
                     format: int64
                     type: integer
+                  outdatedPods:
+                    description: |-
+                      Whether pods of an earlier template still have to be replaced. For manifests and fields, this covers the
+                      Deployments, StatefulSets and DaemonSets among the objects.
+                    type: boolean
                   partial:
                     description: Whether the workload is healthy although the pods below the StatefulSet's partition still use an older template.
                     type: boolean

@@ -21,6 +21,7 @@ kind: Namespace
 metadata:
   annotations:
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout

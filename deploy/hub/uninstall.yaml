@@ -108,10 +108,13 @@ spec:
   backoffLimit: 3
   template:
     metadata:
+      annotations:
+        linkerd.io/inject: disabled
       labels:
         app.kubernetes.io/name: global-controller-uninstall
         app.kubernetes.io/part-of: rollout
         app.kubernetes.io/version: 0.1.0
+        sidecar.istio.io/inject: 'false'
     spec:
       automountServiceAccountToken: true
       containers:

@@ -1,5 +1,5 @@
 //! Tests against a real Argo CD on the hub with one application per cluster: a canary of a Git revision, a bad
-//! revision, and an image that Argo CD reverts until it ignores the field.
+//! revision, an image that Argo CD reverts until it ignores the field, and the documented health check of a rollout.
 //!
 //! Run with `make test-others`, which builds the Argo CD controllers.
 
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use common::gitops::{self, BAD, MEMBERS, STRATEGY, checkout};
 use common::{
     TIMEOUT, V1, V2, V3, apply, members_with, rollout, rollout_of, start_fleet, stop_fleet, wait_for_image,
-    wait_for_phase, wait_for_reason,
+    wait_for_output, wait_for_phase, wait_for_reason,
 };
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
@@ -57,6 +57,7 @@ async fn canary_works_with_real_argo_cd_once_fields_are_ignored() {
     revision_rolls_out_once_application_set_ignores_it(&playground).await;
     bad_revision_is_rolled_back(&playground).await;
     image_is_reverted_until_argo_cd_ignores_it(&playground).await;
+    rule_48_documented_health_check_follows_the_rollout(&playground, &repository).await;
     for part in &argo_cd.parts {
         part.stop().await;
     }
@@ -132,6 +133,30 @@ async fn image_is_reverted_until_argo_cd_ignores_it(playground: &Playground) {
     assert_eq!(members_with(playground, V3).await, MEMBERS);
 }
 
+async fn rule_48_documented_health_check_follows_the_rollout(playground: &Playground, repository: &str) {
+    let (_, snippet) = include_str!("../../docs/guides/gitops.md").split_once("# In the ConfigMap argocd-cm").unwrap();
+    patch_object(playground, &["configmap", "argocd-cm"], snippet.split("```").next().unwrap()).await;
+    let application = json!({
+        "apiVersion": "argoproj.io/v1alpha1", "kind": "Application", "metadata": {"namespace": NAMESPACE, "name": "rollouts"},
+        "spec": {"project": "default", "destination": {"server": "https://kubernetes.default.svc"},
+                 "source": {"repoURL": repository, "path": "rollouts", "targetRevision": "v1"},
+                 "syncPolicy": {"automated": {}}},
+    });
+    let (hub, plugin) = (playground.kubectl(), playground.plugin());
+    hub.apply_server_side(&application.to_string()).await.unwrap();
+    let path = "jsonpath={.status.sync.status} {.status.health.status}";
+    let state = ["get", "application", "-n", NAMESPACE, "rollouts", "-o", path];
+    wait_for_output(&hub, &state, "Synced Progressing").await;
+    wait_for_reason(playground, "ledger", "Approval").await;
+    plugin.ok(&["abort", "ledger", "--reason", "errors"]).await.unwrap();
+    wait_for_phase(playground, "ledger", Phase::RolledBack).await;
+    wait_for_output(&hub, &state, "Synced Degraded").await;
+    plugin.ok(&["retry", "ledger", "--reason", "fixed"]).await.unwrap();
+    wait_for_reason(playground, "ledger", "Approval").await;
+    plugin.ok(&["approve", "ledger"]).await.unwrap();
+    wait_for_output(&hub, &state, "Synced Healthy").await;
+}
+
 async fn patch_object(playground: &Playground, object: &[&str; 2], patch: &str) {
     let patch: Value = crds::yaml::from_str(patch).unwrap();
     let patch = patch.to_string();
@@ -172,7 +197,12 @@ impl ArgoCd {
             Launch::new(assets.path(tool)).env("ARGOCD_GPG_ENABLED", "false").env("HOME", &logs.display().to_string())
         };
         let controller = |tool: Tool| {
-            launch(tool).env("KUBECONFIG", &kubeconfig).args(["--namespace", NAMESPACE, "--repo-server-plaintext"])
+            // Argo CD then reaches its own cluster through the kubeconfig.
+            launch(tool).env("ARGOCD_FAKE_IN_CLUSTER", "true").env("KUBECONFIG", &kubeconfig).args([
+                "--namespace",
+                NAMESPACE,
+                "--repo-server-plaintext",
+            ])
         };
         let ready = |address: &str, path: &str| Readiness::Http { url: format!("http://{address}{path}"), ca: None };
         let redis = launch(Tool::Miniredis).arg(address_at(0));
@@ -212,10 +242,11 @@ impl ArgoCd {
     }
 }
 
-/// Creates a Git repository with one tagged version of the checkout Deployment per image.
+/// Creates a Git repository with one tagged version of the checkout Deployment per image, and with a rollout.
 async fn repository(dir: &Path) -> String {
     let work = dir.join("git");
-    std::fs::create_dir_all(&work).unwrap();
+    std::fs::create_dir_all(work.join("rollouts")).unwrap();
+    std::fs::write(work.join("rollouts/ledger.yaml"), gitops::ledger_rollout()).unwrap();
     let git = async |arguments: &[&str]| {
         let identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"];
         let output = Command::new("git").args(identity).args(arguments).current_dir(&work).output().await.unwrap();

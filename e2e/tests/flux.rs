@@ -1,5 +1,5 @@
-//! Tests against real Flux on two members: a canary of an OCI artifact tag, and a workload that Flux reverts to its Git
-//! state.
+//! Tests against real Flux on the hub and two members: a canary of an OCI artifact tag, a workload that Flux reverts to
+//! its Git state, and a rollout that Flux applies and waits for.
 //!
 //! Run with `make test-others`, which builds source-controller and kustomize-controller.
 
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use common::gitops::{self, BAD, MEMBERS, STRATEGY, checkout};
 use common::{
-    V1, V2, V3, apply, members_with, rollout, rollout_of, start_fleet, stop_fleet, wait_for_image, wait_for_phase,
-    wait_for_reason, wait_for_status,
+    V1, V2, V3, apply, members_with, rollout, rollout_of, start_fleet, stop_fleet, wait_for_image, wait_for_output,
+    wait_for_phase, wait_for_reason, wait_for_status,
 };
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
@@ -28,7 +28,7 @@ use e2e::progress::Progress;
 use serde_json::json;
 use tokio::process::Command;
 
-/// An OCI registry and the Flux controllers of each member.
+/// An OCI registry and the Flux controllers of each cluster.
 struct Flux {
     parts: Vec<Arc<Part>>,
     ports: Vec<Port>,
@@ -43,14 +43,15 @@ async fn canary_works_with_real_flux_once_image_is_ignored() {
     let playground = start_fleet(Options::new(dir.path(), 2, 1).named(&MEMBERS).with_manifests("shop", rules)).await;
     let flux = Flux::start(&playground, dir.path()).await;
     for (tag, image) in [("v1", V1), ("v2", V2), ("bad", BAD)] {
-        flux.push(dir.path(), tag, image).await;
+        flux.push(dir.path(), tag, &checkout(image).to_string()).await;
     }
     for member in MEMBERS {
         let kubectl = playground.member(member).unwrap().kubectl();
-        kubectl.apply_server_side(&flux.objects()).await.unwrap();
+        kubectl.apply_server_side(&flux.objects("shop", "v1")).await.unwrap();
     }
     tag_rolls_out_and_bad_tag_rolls_back(&playground).await;
     rollout_waits_until_flux_ignores_image(&playground).await;
+    rule_48_flux_waits_for_success(&playground, &flux, dir.path()).await;
     for part in &flux.parts {
         part.stop().await;
     }
@@ -100,6 +101,18 @@ async fn rollout_waits_until_flux_ignores_image(playground: &Playground) {
     wait_for_status(playground, "checkout", "to be healthy", |status| status.counts.healthy == 2).await;
 }
 
+async fn rule_48_flux_waits_for_success(playground: &Playground, flux: &Flux, dir: &Path) {
+    let hub = playground.kubectl();
+    flux.push(dir, "rollout", &gitops::ledger_rollout()).await;
+    hub.apply_server_side(&flux.objects("default", "rollout")).await.unwrap();
+    let reason = ["get", "kustomization", "shop", "-o", r#"jsonpath={.status.conditions[?(@.type=="Ready")].reason}"#];
+    wait_for_output(&hub, &reason, "HealthCheckFailed").await;
+    wait_for_reason(playground, "ledger", "Approval").await;
+    playground.plugin().ok(&["approve", "ledger"]).await.unwrap();
+    wait_for_output(&hub, &reason, "ReconciliationSucceeded").await;
+    assert_eq!(common::status(playground, "ledger").await.unwrap().phase, Some(Phase::Succeeded));
+}
+
 impl Flux {
     async fn start(playground: &Playground, dir: &Path) -> Self {
         let assets = Assets::ensure(&Tool::FLUX, &Progress::stderr()).await.unwrap();
@@ -111,8 +124,8 @@ impl Flux {
         let parts = vec![common::registry::prepare(&registry, &crane, &logs)];
         let mut flux = Self { parts, ports: vec![port], crane, registry };
         let crd_files = crd_files().await;
-        for member in MEMBERS {
-            let plane = playground.member(member).unwrap();
+        let members = MEMBERS.map(|member| (member, playground.member(member).unwrap()));
+        for (cluster, plane) in members.into_iter().chain([("hub", playground.hub())]) {
             for file in &crd_files {
                 plane.kubectl().apply_server_side(&std::fs::read_to_string(file).unwrap()).await.unwrap();
             }
@@ -125,13 +138,13 @@ impl Flux {
                     .env("RUNTIME_NAMESPACE", "shop")
                     .args(["--health-addr", &health, "--metrics-addr", &metrics]);
                 if tool == Tool::SourceController {
-                    let data = logs.join(format!("{member}-artifacts"));
+                    let data = logs.join(format!("{cluster}-artifacts"));
                     std::fs::create_dir_all(&data).unwrap();
                     launch = launch.arg("--storage-path").arg(data);
                     launch = launch.args(["--storage-addr", &storage, "--storage-adv-addr", &storage]);
                 }
                 let ready = Readiness::Http { url: format!("http://{health}/readyz"), ca: None };
-                flux.parts.push(Part::new(&format!("{member}/{}", tool.name()), launch, &logs, ready));
+                flux.parts.push(Part::new(&format!("{cluster}/{}", tool.name()), launch, &logs, ready));
                 flux.ports.extend(ports);
             }
         }
@@ -141,13 +154,13 @@ impl Flux {
         flux
     }
 
-    /// Pushes the checkout Deployment with this image to the registry, like `flux push artifact`.
-    async fn push(&self, dir: &Path, tag: &str, image: &str) {
+    /// Pushes a manifest to the registry, like `flux push artifact`.
+    async fn push(&self, dir: &Path, tag: &str, manifest: &str) {
         let dir = dir.join(tag);
         std::fs::create_dir_all(&dir).unwrap();
-        std::fs::write(dir.join("checkout.yaml"), checkout(image).to_string()).unwrap();
+        std::fs::write(dir.join("manifest.yaml"), manifest).unwrap();
         let layer = dir.with_extension("tar.gz");
-        let archive = Command::new("tar").arg("-czf").arg(&layer).arg("-C").arg(&dir).arg("checkout.yaml").status();
+        let archive = Command::new("tar").arg("-czf").arg(&layer).arg("-C").arg(&dir).arg("manifest.yaml").status();
         assert!(archive.await.unwrap().success());
         let name = format!("{}/shop:{tag}", self.registry);
         let append = Command::new(&self.crane).args(["append", "--insecure", "-t", &name, "-f"]).arg(&layer).output();
@@ -155,14 +168,13 @@ impl Flux {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Returns an `OCIRepository` at the first tag, and a `Kustomization` that applies it every 10s and waits for
-    /// health.
-    fn objects(&self) -> String {
+    /// Returns an `OCIRepository` at `tag`, and a `Kustomization` that applies it every 10s and waits for health.
+    fn objects(&self, namespace: &str, tag: &str) -> String {
         let url = format!("oci://{}/shop", self.registry);
         let objects = [
-            json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "OCIRepository", "metadata": {"namespace": "shop", "name": "shop"},
-                   "spec": {"interval": "10s", "url": url, "insecure": true, "ref": {"tag": "v1"}}}),
-            json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization", "metadata": {"namespace": "shop", "name": "shop"},
+            json!({"apiVersion": "source.toolkit.fluxcd.io/v1", "kind": "OCIRepository", "metadata": {"namespace": namespace, "name": "shop"},
+                   "spec": {"interval": "10s", "url": url, "insecure": true, "ref": {"tag": tag}}}),
+            json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization", "metadata": {"namespace": namespace, "name": "shop"},
                    "spec": {"interval": "10s", "timeout": "10s", "retryInterval": "5s", "prune": true, "wait": true, "path": "./",
                             "sourceRef": {"kind": "OCIRepository", "name": "shop"}}}),
         ];

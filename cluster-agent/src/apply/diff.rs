@@ -15,9 +15,10 @@ use crate::apply::state_machine::LiveState;
 use crate::cluster::assignment::Assignment;
 use crate::cluster::objects::is_terminating;
 use crate::cluster::scale::ReplicasPath;
-use crate::health::Health;
+use crate::cluster::workload::Workload;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::Readiness;
+use crate::health::{Health, has_outdated_pods};
 
 /// Maximum number of objects that a message lists by name.
 const MAX_LISTED: usize = 3;
@@ -282,6 +283,10 @@ impl LiveState for ManifestDiff<'_> {
                 && live_objects().any(|(_, live)| live.is_some())
                 && live_objects().all(|(target, live)| live.is_some() || target.object.group().is_empty()),
             partial: healthy && live_objects().any(|(_, live)| live.is_some_and(|live| live.is_partial)),
+            outdated_pods: live_objects()
+                .filter(|(_, live)| !has_readiness(*live, &Readiness::Ready))
+                .filter_map(|(_, live)| Workload::from_json(&live?.value))
+                .any(|workload| has_outdated_pods(&workload)),
             unchecked: to_i32(unchecked),
             snapshot: is_observing.then(|| id(&self.capture_current())),
             ..WorkloadObservation::default()

@@ -90,7 +90,7 @@ impl ClusterId {
                 if request.method() == Method::GET {
                     // Nothing is reported without a write, so reads need no check.
                 } else if request.uri().path().starts_with(LEASE_API) {
-                    // Only the Lease holder can tell the hub that the ID is no longer readable.
+                    // Only the Lease holder can report to the hub that the ID is no longer readable.
                     if id.pinned.get().is_some() {
                         id.read().await?;
                     }

@@ -1,4 +1,4 @@
-//! Tells a disruption, such as scaling or a node drain, from failing pods (rule 28).
+//! Distinguishes a disruption, such as scaling or a node drain, from failing pods (rule 28).
 //!
 //! This applies only to an object that was healthy at the revision and no longer is. The result is `None` whenever the
 //! pods cannot be read or do not explain the object's status, and the hub then assumes a failure.

@@ -1,4 +1,4 @@
-//! Tells the hub which error blocks the member, and when it has recovered.
+//! Reports to the hub which error blocks the member, and when it has recovered.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -384,8 +384,6 @@ impl ReportOutcome {
 }
 
 /// The state of a workload as observed by the agent.
-// The flags are independent observations.
-#[allow(clippy::struct_excessive_bools)]
 #[allow(clippy::struct_excessive_bools)] // The flags are independent observations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -429,6 +427,10 @@ pub struct WorkloadObservation {
     /// Whether the workload is healthy although the pods below the StatefulSet's partition still use an older template.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+    /// Whether pods of an earlier template still have to be replaced. For manifests and fields, this covers the
+    /// Deployments, StatefulSets and DaemonSets among the objects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated_pods: bool,
     /// The number of applied objects whose health cannot be determined. They do not block the rollout and are not
     /// counted as ready. Set only for manifests.
     #[serde(default, skip_serializing_if = "is_zero")]

@@ -44,7 +44,8 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 8] = [
     ("agentless.yaml", Check::Agentless),
 ];
 
-const WITH_PROMETHEUS: [(&str, Check); 4] = [
+const WITH_PROMETHEUS: [(&str, Check); 5] = [
+    ("baseline.yaml", Check::Image),
     ("canary.yaml", Check::Image),
     ("control-group.yaml", Check::Image),
     ("latency-gate.yaml", Check::NoData),

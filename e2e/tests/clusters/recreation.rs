@@ -27,6 +27,10 @@ fn rule_51_previous_state_survives_deletion_and_recreation() {
             Box::pin(manifests_are_restored(playground, "again-same", "again-same")),
             Box::pin(manifests_are_restored(playground, "again-old", "again-new")),
             Box::pin(rule_30_revision_applied_by_hand_is_not_rolled_back(playground)),
+            Box::pin(rule_30_serving_pods_are_not_rolled_back(playground, "again-pods", images)),
+            Box::pin(rule_30_serving_pods_are_not_rolled_back(playground, "again-listed", |name, tag| {
+                format!("forceConflicts: true\n  manifests: [{}]", deployment(name, tag))
+            })),
         );
         playground.kubectl().ok(&["delete", "csro", "--all"]).await.unwrap();
         for member in [EAST, WEST] {
@@ -104,6 +108,26 @@ async fn rule_30_revision_applied_by_hand_is_not_rolled_back(playground: &Playgr
     let status = wait_for_reason(playground, name, "RollbackIncomplete").await;
     assert_eq!((status.phase, status.counts.rolled_back), (Some(Phase::Failed), 0));
     assert!(status.waiting_on.unwrap().message.contains("already running before the run"));
+}
+
+/// The previous image never becomes ready, so the Deployment keeps the pods of the aborted revision.
+async fn rule_30_serving_pods_are_not_rolled_back(
+    playground: &Playground,
+    name: &str,
+    payload: fn(&str, &str) -> String,
+) {
+    create_deployments(playground, name, BAD).await;
+    let manifest = |deadline: u16| {
+        let strategy =
+            format!("{{progressDeadlineSeconds: {deadline}, canary: {{steps: [{{setWeight: 50, pause: 3600}}]}}}}");
+        rollout(name, &payload(name, "v2"), &strategy)
+    };
+    apply(playground, &manifest(3600)).await;
+    wait_for_phase(playground, name, Phase::Verifying).await;
+    apply(playground, &manifest(10)).await;
+    wait_for_status(playground, name, "to have the short deadline", |status| status.observed_generation == 2).await;
+    playground.plugin().ok(&["abort", name, "--reason", "errors"]).await.unwrap();
+    assert_eq!(wait_for_reason(playground, name, "RollbackIncomplete").await.counts.rolled_back, 0);
 }
 
 /// Updates both members, and deletes the rollout before its run succeeds.

@@ -65,7 +65,7 @@ pub(crate) fn client_config(
     Ok((builder.with_client_cert_resolver(Arc::new(resolver)), expiry))
 }
 
-/// Explains the TLS errors whose own message does not tell the user what is wrong.
+/// Explains the TLS errors whose own message does not state the cause.
 pub(crate) fn explain(error: &rustls::Error) -> Option<String> {
     use {AlertDescription as Alert, CertificateError as Certificate, rustls::Error as Tls};
     Some(match error {

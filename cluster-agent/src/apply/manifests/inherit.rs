@@ -1,4 +1,4 @@
-//! Finds the snapshot that a rollout inherits from a deleted one (rule 51), and tells the hub what an observation means
+//! Finds the snapshot that a rollout inherits from a deleted one (rule 51), and reports to the hub what an observation means
 //! for the previous state.
 
 use crds::{AssignedManifests, Intent, ObjectRef, WorkloadObservation};

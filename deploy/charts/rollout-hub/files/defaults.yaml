@@ -9,7 +9,9 @@ agents:
   service:
     annotations: {}
     externalTrafficPolicy: ''
+    loadBalancerClass: ''
     loadBalancerSourceRanges: []
+    nodePort: 0
     type: LoadBalancer
 alerts:
   alertmanagers: []
@@ -34,6 +36,7 @@ dashboard:
 discovery:
   groups:
   - system:authenticated
+dnsConfig: {}
 extraArgs: []
 extraEnv: []
 extraVolumeMounts: []
@@ -42,6 +45,7 @@ gates:
   allowedPrometheusOrigins: []
   successRate: {}
   whenUnconfigured: Hold
+hostAliases: []
 hubMember: hub
 image:
   digest: ''

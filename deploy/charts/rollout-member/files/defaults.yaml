@@ -3,12 +3,14 @@ admission:
   ignoredMetadataKeys: []
 affinity: {}
 commonLabels: {}
+dnsConfig: {}
 extraArgs: []
 extraEnv: []
 extraVolumeMounts: []
 extraVolumes: []
 failures:
   logLines: 0
+hostAliases: []
 hub:
   namespace: ''
   proxy: ''

@@ -22,6 +22,14 @@ pub fn checkout(image: &str) -> Value {
            "spec": {"replicas": 3, "selector": {"matchLabels": labels}, "template": template}})
 }
 
+/// Returns the rollout `ledger`, which waits for an approval after its first member.
+pub fn ledger_rollout() -> String {
+    let images = "{app: 'registry.example.com/ledger:v2'}";
+    let payload = format!("workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {images}}}");
+    let targets = format!("targetClusters: [{}]", MEMBERS.join(", "));
+    super::rollout_of("ledger", &targets, &payload, "{canary: {steps: [{setWeight: 50, approval: Required}]}}")
+}
+
 /// Returns the directory of a Go module that `e2e/tools/<tools>` depends on.
 pub async fn module(tools: &str, module: &str) -> PathBuf {
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools").join(tools);

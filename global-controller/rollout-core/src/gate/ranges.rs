@@ -73,7 +73,7 @@ impl QueryRanges {
     /// Returns why the query cannot pass a pause of `pause` seconds in a run whose pauses add up to `total` seconds,
     /// and how to fix it.
     pub fn problem(&self, pause: u32, total: u32) -> Option<String> {
-        // Every `@` timestamp is in the past at this time, so only a measurement can tell that one is too recent.
+        // Every `@` timestamp is in the past at this time, so only a measurement can detect that one is too recent.
         let at = |window: u32| self.violation(Timing { now: 1 << 40, window: window.into(), changed: 0 });
         match (at(pause), at(total)) {
             (Some(RangeViolation::TooLong { lookback, .. }), _) => Some(format!(

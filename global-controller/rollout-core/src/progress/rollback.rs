@@ -166,7 +166,11 @@ pub(crate) fn proves_rollback(
         ReportOutcome::WorkloadMissing => return record.inherited.is_some() && report.workload.is_none(),
         _ => false,
     };
-    as_healthy && confirms_applied(assignment, report)
+    // Once a member was healthy at the rejected revision, every outdated pod runs that revision. An unhealthy previous
+    // state may never replace those pods.
+    let runs_rejected_pods = record.healthy_revision.as_ref() == Some(&assignment.spec.revision)
+        && report.workload.as_ref().is_some_and(|workload| workload.outdated_pods);
+    as_healthy && !runs_rejected_pods && confirms_applied(assignment, report)
 }
 
 /// Returns the members on which a rollback from the latest run cannot remove its revision, because their previous state

@@ -13,7 +13,7 @@ fn set_image(sim: &mut Simulation, tag: &str) {
     sim.edit(|spec| spec.image = Some(tag.to_owned()));
 }
 
-/// Returns four members that run the accepted revision. From now on, nobody approves.
+/// Returns four members that run the accepted revision. Later approvals stay pending.
 fn accepted(edit: impl FnOnce(&mut Spec)) -> Simulation {
     let mut sim = Simulation::with_fleet(4, Spec::selecting(STEPS).with(edit));
     sim.auto_approve = true;

@@ -71,6 +71,12 @@ fn rule_30_member_unhealthy_before_the_run_need_not_be_healthy_after_rollback() 
     }
     sim.decide();
     sim.send_reports(&["m01", "m02", "m03"], ReportOutcome::Progressing);
+    for name in ["m01", "m02"] {
+        sim.reports.get_mut(name).unwrap().workload.as_mut().unwrap().outdated_pods = true;
+    }
+    sim.decide();
+    assert_eq!(sim.summary().status.counts.rolled_back, 2, "pods of the rejected revision still serve on m01");
+    sim.send_report("m01", ReportOutcome::Progressing);
     sim.decide();
     assert_eq!(sim.phase(), Phase::RolledBack);
 }

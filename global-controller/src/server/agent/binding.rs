@@ -1,4 +1,4 @@
-//! Handles `/v1/bind`: stores which cluster an agent reaches, and tells the agent whether it may act there (rule 53).
+//! Handles `/v1/bind`: stores which cluster an agent reaches, and returns whether it may act there (rule 53).
 
 use std::sync::Arc;
 use std::time::Duration;

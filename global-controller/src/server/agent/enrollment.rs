@@ -137,7 +137,7 @@ async fn enroll_remote_agent(
 /// Stores why an agent has no valid certificate.
 ///
 /// A valid token vouches for the agent's own message. Any other token only gets a fixed message stored, and only if it
-/// contains the UID of the `MemberCluster`, which a stranger does not know.
+/// contains the UID of the `MemberCluster`, which an outsider does not know.
 async fn report_problem(State(service): State<EnrollmentService>, body: Bytes) -> Result<StatusCode, ApiError> {
     let Ok(ProblemReport { problem: Some(problem), token: Some(token), .. }) = serde_json::from_slice(&body) else {
         return Err(ApiError::Invalid("the request must have a problem and a token".to_owned()));

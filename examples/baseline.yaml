@@ -1,0 +1,26 @@
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata:
+  name: checkout
+spec:
+  clusterSelector:
+    matchLabels: {env: prod}
+  workload:
+    kind: Deployment
+    namespace: shop
+    name: checkout
+    images: {app: "registry.example.com/checkout:v2"}
+  rolloutStrategy:
+    canary:
+      steps:
+      - {setWeight: 10, pause: 300}
+      - {setWeight: 50, pause: 300}
+  analysis:
+    interval: 60
+    successRate: {}  # also check the default success rate
+    metrics:
+    - name: more-errors-than-yesterday
+      query: |
+        sum(rate(http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code=~"5.."}[{{window}}]))
+        - (sum(rate(http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code=~"5.."}[5m] offset 1d)) or vector(0))
+      condition: value < 0.5  # errors per second
