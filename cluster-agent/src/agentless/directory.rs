@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::naming::{Context, Holder, assign_names, origin_prefix};
+use super::naming::{Context, Holder, assign_names, find_new_origin, origin_prefix};
 use super::{AccessResult, MemberAccess};
 use crate::cluster;
 use crate::common::logging::with_causes;
@@ -102,12 +102,13 @@ impl KubeconfigDir {
         let existing = syncer.list_members().await?;
         let holders = existing.iter().map(|member| (member.name.clone(), self.holder_of(member))).collect();
         let (members, entries) = name_contexts(contexts, unreadable, &holders);
+        let names =
+            members.iter().flat_map(|(name, own)| own.keys().map(|origin| (origin.clone(), name.clone()))).collect();
         for member in &existing {
-            if let (Some(Holder::Context { origin, .. }), Some(own)) =
-                (holders.get(&member.name), members.get(&member.name))
-                && let Some(new_origin) = own.keys().next().filter(|_| !own.contains_key(origin))
+            if let Some(Holder::Context { origin, .. }) = holders.get(&member.name)
+                && let Some(new_origin) = find_new_origin(&member.name, origin, &names)
             {
-                syncer.change_origin(member, new_origin).await?;
+                syncer.change_origin(member, &new_origin).await?;
             }
         }
         *self.members.lock() = members;

@@ -79,6 +79,19 @@ pub(super) fn assign_names(contexts: &[Context<'_>], members: &BTreeMap<String, 
     names
 }
 
+/// Returns the origin that a member must record in place of `origin`, given the result of [`assign_names`].
+///
+/// A member also gives up an origin that now leads to another member's cluster. Otherwise, both members would claim that
+/// origin when its address changes.
+pub(super) fn find_new_origin(member: &str, origin: &str, names: &BTreeMap<String, String>) -> Option<String> {
+    let holder = names.get(origin);
+    if holder.is_some_and(|name| name == member) {
+        return None;
+    }
+    let moved = names.iter().find(|(_, name)| *name == member).map(|(origin, _)| origin.clone());
+    moved.or_else(|| holder.map(|_| format!("{origin} (replaced)")))
+}
+
 /// Returns the names of the contexts that have a member. A member follows its cluster to another file. Only if the
 /// cluster is in no file does the member stay with its origin, whose new address or CA the cluster ID then verifies.
 fn keep_names(contexts: &[Context<'_>], members: &BTreeMap<String, Holder>) -> BTreeMap<String, String> {
@@ -131,6 +144,13 @@ mod tests {
         });
         let contexts: Vec<_> = contexts.collect();
         let names = assign_names(&contexts, members);
+        for (name, holder) in members.iter_mut() {
+            if let Holder::Context { origin, .. } = holder
+                && let Some(new_origin) = find_new_origin(name, origin, &names)
+            {
+                *origin = new_origin;
+            }
+        }
         for context in contexts.iter().rev().filter(|context| context.fingerprint.is_some()) {
             let holder = Holder::Context { origin: context.origin(), fingerprint: context.fingerprint.clone() };
             if let entry @ Holder::Context { .. } =

@@ -165,9 +165,6 @@ impl Applier {
         // Health checks are the user's code, so they run only after the policy check and the dry run.
         ctx.apply_readiness_overrides().await;
         let mut next = state_machine::next_step(assignment, &ctx.diff());
-        if let NextStep::Report(assessment) = &mut next {
-            self.add_pod_state(ctx, assessment).await;
-        }
         if let NextStep::Apply { drifted } = next {
             if let Some(wait_reason) = self.sync_objects(ctx, drifted).await? {
                 let workload = Some(ctx.diff().health().observation);
@@ -180,7 +177,10 @@ impl Applier {
         }
         match (next, ctx.take_blocking_error()) {
             (_, Some(error)) => Err(error.into()),
-            (NextStep::Report(assessment), None) => self.finish_sync(ctx, assessment).await,
+            (NextStep::Report(mut assessment), None) => {
+                self.add_pod_state(ctx, &mut assessment).await;
+                self.finish_sync(ctx, assessment).await
+            }
             // An object was modified concurrently. The next reconcile identifies the field manager.
             (NextStep::Apply { .. }, None) => {
                 let object = ctx.diff().first_out_of_sync().unwrap_or_else(|| "an object".to_owned());

@@ -70,7 +70,7 @@ mod tests {
             let problems = Problems(Mutex::new([(ProblemReason::LeaseFailed, failure)].into()));
             let problem = problems.current(|_| true);
             assert_eq!(problem.is_some(), is_problem, "{first} {last}");
-            assert!(problem.is_none_or(|found| found.message.len() <= 600 && !found.message.contains('\n')));
+            assert!(problem.is_none_or(|found| found.message.chars().count() <= 600 && !found.message.contains('\n')));
             problems.clear(ProblemReason::LeaseFailed);
             assert_eq!(problems.current(|_| true), None);
         }

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+7c2b441f
+    rollout.example.com/release: 0.1.0+ed4cacb7
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -201,7 +201,7 @@ spec:
                             The condition that the query result must meet, for example "value < 0.25" or "max <= 3 && count >= 2". `value`
                             is the value of the only series; if there are several series, the measurement is inconclusive. `min`, `max`,
                             `sum`, `avg` and `count` aggregate over all series. Compare them with a number using <, <=, >, >=, == or !=, and
-                            combine comparisons with &&. 1 to 256 characters.
+                            combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
                           maxLength: 256
                           minLength: 1
                           type: string
@@ -220,8 +220,9 @@ spec:
                         query:
                           description: |-
                             A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
-                            `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. 1 to
-                            2048 characters.
+                            `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. A
+                            cluster without a value for the label holds the run before it is updated. A selector with an offset, such as
+                            `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
                           maxLength: 2048
                           minLength: 1
                           type: string
@@ -260,14 +261,15 @@ spec:
                     properties:
                       address:
                         description: |-
-                          The base URL of a Prometheus, for example "https://prometheus.example.com:9090". It consists of http or https, a
-                          lowercase host name or IPv4 address, and an optional port and path. Its origin (scheme, host and port) must be
+                          The base URL of a Prometheus, for example "https://prometheus.example.com:9090". It consists of an optional scheme
+                          (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
+                          parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
                           listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
                           the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
                         maxLength: 512
                         minLength: 1
                         nullable: true
-                        pattern: ^https?://[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?(/[A-Za-z0-9._~/-]*)?$
+                        pattern: ^(https?://)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?(/[A-Za-z0-9._~:/-]*)?([?][!-"$-?A-~]*)?$
                         type: string
                       source:
                         description: |-
@@ -284,6 +286,14 @@ spec:
                       message: exactly one of source or address must be set
                       reason: FieldValueInvalid
                       rule: has(self.source) != has(self.address)
+                  queryLanguage:
+                    description: The language of a gate's queries.
+                    enum:
+                    - PromQL
+                    - MetricsQL
+                    - Other
+                    nullable: true
+                    type: string
                   successRate:
                     description: |-
                       The required request success rate. If neither successRate nor metrics is set, the controller's default gate
@@ -479,7 +489,9 @@ spec:
                   removed from the list is pruned if the rollout created it. Any kind that the agents are permitted to write is
                   allowed (see manifests in the agent chart's values), except Secret. Each object needs apiVersion, kind,
                   metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
-                  a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON.
+                  a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
+                  when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
+                  hooks, are never applied. The Accepted condition lists them.
                 items:
                   type: object
                   x-kubernetes-embedded-resource: true
@@ -875,7 +887,19 @@ spec:
                     default: 600
                     description: |-
                       The maximum time for a cluster to become healthy after it is assigned the revision, in seconds. A cluster that
-                      takes longer has failed. Its rollback has a deadline of the same length. 1 to 86400. Defaults to 600.
+                      takes longer has failed. Its rollback has a deadline of the same length. So does its recovery from a disruption
+                      later in the run, such as scaling, a node drain, an eviction or a restart. 1 to 86400. Defaults to 600.
+                    format: int64
+                    maximum: 86400.0
+                    minimum: 1.0
+                    type: integer
+                  unhealthyGracePeriodSeconds:
+                    default: 60
+                    description: |-
+                      The time for which a cluster that was healthy in the run can be unhealthy before it fails, in seconds. It applies
+                      when pods crash, cannot pull their image or stop being ready, and when the pods do not reveal the cause. If pods
+                      are only pending, starting or being replaced, progressDeadlineSeconds applies instead. 1 to 86400. Defaults to
+                      60.
                     format: int64
                     maximum: 86400.0
                     minimum: 1.0
@@ -938,8 +962,8 @@ spec:
                       type: string
                     description: |-
                       The new images by container name, for example `app: "registry/checkout@sha256:…"`. Containers and init
-                      containers that are not listed keep their images. If `set` is also used, or the kind is not in apps/v1, init
-                      container images must be specified in `set`. 1 to 32 entries, with 1 to 512 characters per image.
+                      containers that are not listed keep their images. The object must be a CronJob or have a pod template at
+                      spec.template, as an Argo Rollout or a CloneSet does. 1 to 32 entries, with 1 to 512 characters per image.
                     maxProperties: 32
                     minProperties: 1
                     type: object
@@ -949,7 +973,7 @@ spec:
                       rule: self.all(name, name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(name) <= 63)
                   kind:
                     description: |-
-                      The kind of the object: Deployment, StatefulSet, DaemonSet, or a kind from another API group that the agents are
+                      The kind of the object: Deployment, StatefulSet, DaemonSet, CronJob, or another kind that the agents are
                       permitted to write (see manifests in the agent chart's values), such as Application, OCIRepository, HelmRelease,
                       Rollout or CloneSet. Must not be Secret. Immutable.
                     maxLength: 63
@@ -1034,7 +1058,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .kind
-                  message: kind must be Deployment, StatefulSet or DaemonSet unless apiVersion is set to another API group
+                  message: kind must be Deployment, StatefulSet or DaemonSet unless apiVersion is set to another API group, such as batch/v1 for a CronJob
                   reason: FieldValueInvalid
                   rule: (has(self.apiVersion) && self.apiVersion != 'apps/v1') || self.kind in ['Deployment', 'StatefulSet', 'DaemonSet']
                 - message: namespace is required for apps/v1 workloads
@@ -1310,6 +1334,16 @@ spec:
                     - NoData
                     nullable: true
                     type: string
+                  warnings:
+                    description: |-
+                      Findings that do not hold the run but may make the gate blind, such as a query that returned no series in its
+                      preflight. At most 8.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - message
                 type: object
@@ -1322,9 +1356,19 @@ spec:
                 type: string
               observedGeneration:
                 default: 0
-                description: The metadata.generation that this status reflects.
+                description: The metadata.generation that this status reflects, or -1 until the controller has seen the rollout.
                 format: int64
                 type: integer
+              pendingApprovals:
+                description: |-
+                  The weight of each approval that the current run still needs, in ascending order. Editing the steps does not
+                  remove an entry. At most 132.
+                items:
+                  format: int32
+                  type: integer
+                maxItems: 132
+                type: array
+                x-kubernetes-list-type: atomic
               phase:
                 description: A high-level summary of where a rollout is in its lifecycle.
                 enum:

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+b0bf9b7e
+    rollout.example.com/release: 0.1.0+fe72b0d0
   name: memberclusters.rollout.example.com
 spec:
   group: rollout.example.com
@@ -22,6 +22,14 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Reachable")].status
       name: Reachable
       type: string
+    - description: Whether the agent reaches the cluster that the name is bound to
+      jsonPath: .status.conditions[?(@.type=="Bound")].status
+      name: Bound
+      type: string
+    - description: The kind of error that keeps the cluster from taking part in rollouts, if any
+      jsonPath: .status.conditions[?(@.type=="Blocked")].reason
+      name: Blocked
+      type: string
     - description: Whether the cluster is excluded from new waves
       jsonPath: .spec.cordoned
       name: Cordoned
@@ -39,6 +47,11 @@ spec:
       name: Nodes
       priority: 1
       type: integer
+    - description: UID of the kube-system namespace of the bound cluster
+      jsonPath: .status.clusterID
+      name: Cluster-ID
+      priority: 1
+      type: string
     - description: URL of the agent's webhook, if any
       jsonPath: .spec.connection.endpoint
       name: Endpoint
@@ -139,11 +152,18 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              clusterID:
+                description: |-
+                  The ID of the cluster that this name is bound to: the UID of its kube-system namespace. Unset until an agent has
+                  read it. The Bound condition reports whether the agent still reaches that cluster.
+                maxLength: 64
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: |-
                   The conditions of the cluster. Registered: an agent has registered with the hub. Reachable: the agent has sent a
-                  heartbeat recently.
+                  heartbeat recently. Blocked: present while an error keeps the cluster from taking part in rollouts.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -194,6 +214,13 @@ spec:
                 format: int32
                 nullable: true
                 type: integer
+              observedClusterID:
+                description: |-
+                  The ID of the cluster that the agent reaches, if it differs from clusterID. Nothing is applied to that cluster
+                  until "kubectl clusterrollout rebind" accepts it.
+                maxLength: 64
+                nullable: true
+                type: string
               readyNodes:
                 description: The number of ready nodes in the cluster.
                 format: int32

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+b6df0271
+    rollout.example.com/release: 0.1.0+a9560fd3
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -148,9 +148,9 @@ spec:
               step:
                 description: |-
                   The rollout's status.step as the user saw it, including any implicit final step. Approve applies to this step
-                  only. The other actions apply to the whole run, and the step records how far it had progressed. 1 to 33.
+                  only. The other actions apply to the whole run, and the step records how far it had progressed. 1 to 133.
                 format: int32
-                maximum: 33.0
+                maximum: 133.0
                 minimum: 1.0
                 type: integer
               user:

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c150aa77
+    rollout.example.com/release: 0.1.0+66a4a02a
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -44,6 +44,24 @@ spec:
               The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
               which can hold assignments for many clusters, the name also includes the cluster name.
             properties:
+              binding:
+                description: |-
+                  The cluster that the MemberCluster was bound to when the assignment was made. An agent rejects the assignment on
+                  any other cluster, and deletes it once the MemberCluster has a new binding.
+                properties:
+                  clusterID:
+                    description: The UID of the cluster's kube-system namespace. Empty if the agent cannot read it.
+                    maxLength: 64
+                    type: string
+                  serial:
+                    description: |-
+                      Identifies the binding, and increases each time the MemberCluster is rebound or recreated. It is the Unix time
+                      of the binding in milliseconds, or 0 if no agent has connected yet.
+                    format: int64
+                    type: integer
+                required:
+                - serial
+                type: object
               deadlineSeconds:
                 description: |-
                   The time that the workload has to become healthy, in seconds from when the agent accepts the assignment. 1 to
@@ -76,6 +94,72 @@ spec:
                 required:
                 - epoch
                 - generation
+                type: object
+              inherited:
+                description: |-
+                  Set if previous was recorded by a deleted rollout. It is then valid only while the cluster still runs what that
+                  rollout applied. Otherwise the agent restores nothing.
+                nullable: true
+                properties:
+                  applied:
+                    description: Whether a deleted rollout is known to have changed the cluster. If so, a missing snapshot is an error.
+                    type: boolean
+                  containers:
+                    description: The containers whose images the deleted rollouts assigned. At most 64.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 64
+                    type: array
+                  rollouts:
+                    description: The deleted rollouts for which the agent may store the snapshot, most recent first. At most 8.
+                    items:
+                      description: A reference to a deleted rollout.
+                      properties:
+                        name:
+                          description: The name of the rollout's assignment in this cluster.
+                          maxLength: 127
+                          minLength: 1
+                          type: string
+                        uid:
+                          description: The rollout's metadata.uid on the hub.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      - uid
+                      type: object
+                    maxItems: 8
+                    type: array
+                  scopes:
+                    default: {}
+                    description: The scopes of the inheriting rollout. The agent neither reads nor restores objects of the snapshot outside them.
+                    properties:
+                      kinds:
+                        description: |-
+                          The kinds of the rollout's cluster-scoped objects, in lowercase and qualified with their API group, for example
+                          storageclass.storage.k8s.io. No duplicates. At most 100.
+                        items:
+                          maxLength: 317
+                          minLength: 1
+                          type: string
+                        maxItems: 100
+                        type: array
+                        x-kubernetes-list-type: set
+                      namespaces:
+                        description: The namespaces of the rollout's objects, without duplicates. At most 100.
+                        items:
+                          maxLength: 317
+                          minLength: 1
+                          type: string
+                        maxItems: 100
+                        type: array
+                        x-kubernetes-list-type: set
+                    type: object
+                required:
+                - applied
+                - rollouts
                 type: object
               intent:
                 description: 'The action that the agent should take: Observe, Apply, Rollback or Withdraw.'
@@ -291,6 +375,11 @@ spec:
                     description: The images of all containers of the workload, including init containers.
                     maxProperties: 64
                     type: object
+                  matchedRevision:
+                    description: The revision that the objects already matched when they were observed, if any. Set only for manifests.
+                    maxLength: 64
+                    nullable: true
+                    type: string
                   snapshot:
                     description: |-
                       The name (32 hexadecimal digits) of the snapshot of the objects' previous state. Set only for manifests. The
@@ -307,6 +396,11 @@ spec:
                 - images
                 - uid
                 type: object
+              retainSnapshot:
+                description: |-
+                  Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
+                  Withdraw. Defaults to false.
+                type: boolean
               revision:
                 description: The hash of the payload.
                 maxLength: 64
@@ -466,6 +560,11 @@ spec:
                 - epoch
                 - generation
                 type: object
+              healthyAt:
+                description: The time at which the cluster last became healthy at this revision, according to the member cluster's clock.
+                format: date-time
+                nullable: true
+                type: string
               message:
                 default: ''
                 description: A human-readable message that describes what the agent is waiting for or what went wrong.
@@ -532,13 +631,35 @@ spec:
                     description: The images of all containers, including init containers.
                     maxProperties: 64
                     type: object
+                  inheritsPrevious:
+                    description: |-
+                      Whether the inherited previous state is valid, because the cluster still runs what the deleted rollout applied.
+                      Set only with Observe.
+                    type: boolean
+                  matchesPayload:
+                    description: Whether applying the assigned objects would change no value. Set only for manifests with Observe.
+                    type: boolean
                   observedGeneration:
                     description: The workload's status.observedGeneration.
                     format: int64
                     type: integer
+                  outdatedPods:
+                    description: |-
+                      Whether pods of an earlier template still have to be replaced. For manifests and fields, this covers the
+                      Deployments, StatefulSets and DaemonSets among the objects.
+                    type: boolean
                   partial:
                     description: Whether the workload is healthy although the pods below the StatefulSet's partition still use an older template.
                     type: boolean
+                  podState:
+                    description: The state of the pods of a workload that is no longer healthy, from the least to the most severe.
+                    enum:
+                    - Disrupted
+                    - Evicted
+                    - Unready
+                    - Crashing
+                    nullable: true
+                    type: string
                   ready:
                     description: The number of ready pods.
                     format: int32
@@ -551,8 +672,13 @@ spec:
                       registry mirror. The stored image is in images.
                     maxProperties: 64
                     type: object
+                  scaledToZero:
+                    description: Whether all objects that serve requests are scaled to zero. Set only for manifests.
+                    type: boolean
                   serving:
-                    description: Whether at least one object that serves requests exists and is ready. Set only for manifests.
+                    description: |-
+                      Whether the objects are installed and healthy, apart from new objects of the core API group, such as ConfigMaps.
+                      Set only for manifests and fields.
                     type: boolean
                   snapshot:
                     description: |-

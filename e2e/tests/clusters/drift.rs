@@ -13,6 +13,8 @@ use serde_json::json;
 
 /// Another never-ready image. It keeps the run in progress while the test overwrites the image three times.
 const NEVER_READY_IMAGE: &str = "registry.example.com/checkout:never-ready-4";
+/// A new revision. Returning to `V2` would be a revert, which has no steps.
+const V4: &str = "registry.example.com/checkout:v4";
 
 /// Returns a rollout of `image` to both members, canary first.
 fn checkout(image: &str, deadline_seconds: u32) -> String {
@@ -122,9 +124,9 @@ async fn gitops_revert_is_not_contested(playground: &Playground) {
     }
     // The agent cannot read the Kustomization here. Only updating the first member shows whether Flux reverts the
     // image.
-    apply(playground, &checkout(V2, 60)).await;
-    wait_for_image(playground, CANARY, V2).await;
-    wait_for_applied_hash(playground, CANARY, V2).await;
+    apply(playground, &checkout(V4, 60)).await;
+    wait_for_image(playground, CANARY, V4).await;
+    wait_for_applied_hash(playground, CANARY, V4).await;
     reconcile_as_flux(playground, CANARY, V3).await;
     let status = wait_for_reason(playground, "checkout", "ManagedByGitOps").await;
     let message = status.waiting_on.unwrap().message;
@@ -144,7 +146,7 @@ async fn gitops_revert_is_not_contested(playground: &Playground) {
         kubectl.apply_server_side(&object).await.unwrap();
     }
     wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-    assert_eq!(members_with(playground, V2).await, [CANARY, WEST]);
+    assert_eq!(members_with(playground, V4).await, [CANARY, WEST]);
 
     // Without the snippet, no member is changed.
     let remove = r#"[{"op":"remove","path":"/spec/ignore"}]"#;

@@ -69,7 +69,7 @@ fn may_assign(draft: &Draft<'_>, kind: CampaignKind, rollout: &Rollout, run: &Ru
 /// Assigns `Observe` to the whole wave at once. This changes nothing and reveals missing workloads early.
 ///
 /// While the rollout is paused, this applies only to a run that has updated no member, and only to members that no run
-/// has updated. On other members, `Observe` would stop drift repair.
+/// of this rollout has updated. On other members, `Observe` would stop drift repair.
 fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, run: &Run, nothing_updated: bool) {
     let mut next_position = 0;
     while let Some((position, name)) = &draft.tally(kind).and_then(|tally| tally.next_to_observe(next_position)) {
@@ -79,7 +79,9 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
         if !matches!(stage, MemberStage::Planned | MemberStage::Withdrawing) {
             continue;
         }
-        let is_unchanged = draft.state.members.get(name).is_none_or(|record| record.updated == UpdateStatus::No);
+        let is_unchanged = record.is_none_or(|record| {
+            record.updated == UpdateStatus::No || (record.inherited.is_some() && record.assigned_at == 0)
+        });
         let is_paused = rollout.paused && !run.is_restoring();
         let is_allowed = (!is_paused || (nothing_updated && is_unchanged)) && !draft.inputs.is_cordoned(name);
         // After a store loss, each agent uploads the assignments that it holds. Assigning before that upload would

@@ -151,3 +151,12 @@ fn rule_51_member_that_was_still_catching_up_keeps_its_previous_state() {
     fail(&mut sim);
     assert_eq!((sim.phase(), tags(&sim).as_str()), (Phase::RolledBack, "v2 v2 v1"));
 }
+
+#[test]
+fn rule_11_rollout_that_is_recreated_paused_observes_its_members() {
+    let mut sim = in_second_step();
+    assert!(sim.recreate());
+    sim.edit(|spec| spec.paused = true);
+    sim.settle();
+    assert_eq!((sim.phase(), sim.summary().status.clusters), (Phase::Paused, Vec::new()));
+}
