@@ -536,7 +536,9 @@ spec:
     name: newAnnotations
   - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
-  - expression: variables.oldLabels.all(key, key in [] || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in [] || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
+  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since''] : []'
+    name: ownLabels
+  - expression: variables.oldLabels.all(key, key in (variables.ownLabels + []) || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in (variables.ownLabels + []) || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
     name: labelsAndAnnotationsUnchanged
   - expression: '''rollout-system'''
     name: controllerNamespace
@@ -626,7 +628,9 @@ spec:
     name: newAnnotations
   - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
-  - expression: variables.oldLabels.all(key, key in [] || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in [] || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
+  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since''] : []'
+    name: ownLabels
+  - expression: variables.oldLabels.all(key, key in (variables.ownLabels + []) || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in (variables.ownLabels + []) || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
     name: labelsAndAnnotationsUnchanged
   - expression: variables.resource == 'batch/cronjobs'
     name: isCronJob

@@ -85,5 +85,5 @@ async fn metricsql_gates_pass_and_fail() {
     assert_contains_all(&held.waiting_on.unwrap().message, &["histogram_shar"]);
     assert_eq!(held.counts.healthy, 0);
     stop_fleet(playground).await;
-    server.stop().await.unwrap();
+    server.stop().await;
 }

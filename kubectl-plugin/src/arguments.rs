@@ -42,7 +42,7 @@ pub(crate) struct Connection {
 
 #[derive(Debug, Args)]
 pub(crate) struct RebindArguments {
-    /// Name of the MemberCluster
+    /// Name of the member cluster
     pub name: String,
     /// The ID of the new cluster. Defaults to the ID that the agent reports (status.observedClusterID)
     #[arg(long, value_name = "UID", conflicts_with_all = ["ignore", "unbound"])]

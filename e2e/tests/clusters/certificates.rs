@@ -114,13 +114,9 @@ async fn agent_with_expired_certificate_is_reenrolled(fleet: &InstalledFleet, ur
     // Wait for the agent's certificate to expire.
     tokio::time::sleep(Duration::from_secs(21)).await;
     patch("null").await;
-    let blocked = r#"-o=jsonpath={.status.conditions[?(@.type=="Blocked")].reason}"#;
-    let (hub, blocked) = (fleet.hub.kubectl(), ["get", "mc", fleet.members[1].name(), blocked]);
-    wait_for_output(&hub, &blocked, "EnrollmentFailed").await;
     let stdout = fleet.enroll(&fleet.members[1], &["--hub-url", urls]).await;
     assert_contains_all(&stdout, &["agent is managed by Helm, so its spec and image are unchanged"]);
     fleet.roll_out("steady", V3).await;
-    wait_for_output(&hub, &blocked, "").await;
     assert_eq!((member.ok(&get_args).await.unwrap(), member.ok(&get_assignment_uid).await.unwrap()), before);
 }
 

@@ -140,7 +140,7 @@ async fn kubectl_shows_status_and_events(playground: &Playground) {
     let text = wait_for_describe(playground, "fragment", &expected).await;
     assert!(text.contains("Step 2 of 3"), "each step has its own event:\n{text}");
     let members = playground.kubectl().ok(&["get", "mc"]).await.unwrap();
-    assert_eq!(members.matches("True").count(), 2, "{members}");
+    assert_eq!(members.matches("True").count(), 4, "both are reachable and bound: {members}");
     let label = format!("rollout.example.com/member={EAST}");
     assert!(playground.kubectl().ok(&["get", "mc", "-l", &label, "-o", "name"]).await.unwrap().contains(EAST));
 }

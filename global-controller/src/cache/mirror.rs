@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use kube::api::ObjectMeta;
-use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, Samples};
+use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, Sample, SampleKey, Samples};
 use serde::de::DeserializeOwned;
 use store::KeyChange;
 
@@ -343,18 +343,7 @@ impl Mirror {
                 // The release of the claims follows, and notifies the rollouts that may inherit the state.
                 Vec::new()
             }
-            Some(Key::Sample { uid, key: series }) => {
-                let sample = value.and_then(|value| decode(key, value));
-                let samples = self.samples.entry(uid.to_owned()).or_default();
-                match sample {
-                    Some(sample) => samples.insert(series, sample),
-                    None => drop(samples.remove(&series)),
-                }
-                if samples.is_empty() {
-                    self.samples.remove(uid);
-                }
-                rollout_changed(uid)
-            }
+            Some(Key::Sample { uid, key: series }) => self.apply_sample(uid, series, decode_value(key, value)),
             Some(Key::Alert { fingerprint }) => {
                 set_shared(&mut self.alerts, fingerprint, value.and_then(|value| decode(key, value)));
                 vec![Notification::Alerts]
@@ -362,6 +351,18 @@ impl Mirror {
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
         }
+    }
+
+    fn apply_sample(&mut self, uid: &str, series: SampleKey, sample: Option<Sample>) -> Vec<Notification> {
+        let samples = self.samples.entry(uid.to_owned()).or_default();
+        match sample {
+            Some(sample) => samples.insert(series, sample),
+            None => drop(samples.remove(&series)),
+        }
+        if samples.is_empty() {
+            self.samples.remove(uid);
+        }
+        rollout_changed(uid)
     }
 
     /// Applies an agent's cluster info. A change in node counts alone does not affect any rollout.

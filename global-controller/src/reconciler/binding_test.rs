@@ -36,7 +36,7 @@ impl Fleet {
                 see(name, "", Some(ClusterOwner { member: owner.to_owned(), serial: self.serial(owner) }));
             }
             [name, "rebind", rest] => {
-                self.put_member(name, "", Some(format!("{name}/{}/{rest}", self.serial(name) + 1)))
+                self.put_member(name, "", Some(format!("{name}/{}/{rest}", self.serial(name) + 1)));
             }
             [name, "git", value] => self.put_member(name, "", Some(value.to_owned())),
             [name, "deleted"] => self.0.hub.update(|hub| hub.remove_member(name)),

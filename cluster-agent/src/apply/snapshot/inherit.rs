@@ -11,6 +11,7 @@ impl ManifestState {
     ///
     /// Objects outside `scopes` are dropped before anything reads them, because the rollout's authors have no
     /// permission there.
+    #[must_use]
     pub fn into_inherited(self, rollout_uid: &str, id: &str, scopes: &Scopes) -> Self {
         let objects = self.snapshot.map(|snapshot| snapshot.objects).unwrap_or_default();
         let mut state = Self {

@@ -77,11 +77,14 @@ variables:
     variables.resource == 'rollout.example.com/rolloutassignments' ? ['rollout.example.com/spec-hash', 'rollout.example.com/revision-since']
     : variables.resource == 'apiextensions.k8s.io/customresourcedefinitions' ? ['rollout.example.com/release']
     : variables.resource == 'apps/daemonsets' ? ['deprecated.daemonset.template.generation'] : []
+# The label that marks the snapshot of a deleted rollout.
+- name: ownLabels
+  expression: "variables.resource == '/configmaps' ? ['rollout.example.com/retained-since'] : []"
 {{- $ignored := toJson .Values.admission.ignoredMetadataKeys }}
 # Other controllers act on labels and annotations, for example by copying another Secret into the annotated one.
 - name: labelsAndAnnotationsUnchanged
   expression: >-
-    {{ include "rollout-member.equalExcept" (dict "a" "variables.oldLabels" "b" "variables.newLabels" "except" $ignored) }}
+    {{ include "rollout-member.equalExcept" (dict "a" "variables.oldLabels" "b" "variables.newLabels" "except" (printf "(variables.ownLabels + %s)" $ignored)) }}
     && {{ include "rollout-member.equalExcept" (dict "a" "variables.oldAnnotations" "b" "variables.newAnnotations" "except" (printf "(variables.ownAnnotations + %s)" $ignored)) }}
 {{- end }}
 # Restricts which objects the agent can write.

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::catch_up::catch_up_after_failure;
 use super::selection::select_members;
 use crate::model::claims::targets_of;
-use crate::{Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, Target, claim_of, targets};
+use crate::{
+    Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, Stage, Target, claim_of, targets,
+};
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -55,8 +57,11 @@ impl ClaimAvailability {
     }
 }
 
-/// Returns the objects of the previously accepted revision, if a catch-up to it is possible.
+/// Returns the objects of the accepted revision, if a catch-up to it is possible.
 pub fn catch_up_targets(state: &RolloutState) -> Vec<Target> {
+    if let Some(run) = state.run().filter(|run| run.stage == Stage::Succeeded) {
+        return targets_of(&run.payload);
+    }
     catch_up_after_failure(state).map_or_else(Vec::new, |campaign| targets_of(&campaign.run.payload))
 }
 

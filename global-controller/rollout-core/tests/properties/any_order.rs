@@ -300,15 +300,7 @@ impl Scenario {
         let sim = &mut self.sim;
         match event {
             Event::Reconcile(member) => self.reconcile_agent(&name(member)),
-            Event::ReconcileWithLostReport(member) => {
-                let member = name(member);
-                let before = self.sim.reports.get(&member).cloned();
-                self.reconcile_agent(&member);
-                match before {
-                    Some(report) => self.sim.reports.insert(member, report),
-                    None => drop(self.sim.reports.remove(&member)),
-                }
-            }
+            Event::ReconcileWithLostReport(member) => self.reconcile_with_lost_report(name(member)),
             Event::Report(member, outcome) => {
                 let member = name(member);
                 if sim.assignments.contains_key(&member) {
@@ -401,6 +393,15 @@ impl Scenario {
                 let next = sim.wake_at.into_iter().chain(sim.due_measurements().next_at).min();
                 sim.now = sim.now.max(next.unwrap_or(sim.now));
             }
+        }
+    }
+
+    fn reconcile_with_lost_report(&mut self, member: String) {
+        let before = self.sim.reports.get(&member).cloned();
+        self.reconcile_agent(&member);
+        match before {
+            Some(report) => self.sim.reports.insert(member, report),
+            None => drop(self.sim.reports.remove(&member)),
         }
     }
 

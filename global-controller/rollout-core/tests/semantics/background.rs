@@ -68,6 +68,7 @@ fn background_starts_one_interval_after_the_first_healthy_member() {
     sim.advance(100);
     sim.send_report("m1", ReportOutcome::Healthy);
     sim.decide();
+    sim.run_preflights();
     assert_eq!(sim.due_measurements().next_at, Some(sim.now + 10_000));
 }
 

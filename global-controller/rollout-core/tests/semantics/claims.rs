@@ -280,3 +280,14 @@ fn rule_07_claim_is_released_once_when_member_leaves_before_the_start() {
     sim.delete_member("m1");
     assert_eq!(sim.decide_claims(), claims("Release", &["m1"]));
 }
+
+#[test]
+fn rule_07_catch_up_takes_claims_after_the_payload_is_removed() {
+    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 100}]");
+    sim.edit(|spec| spec.targets.truncate(1));
+    sim.run_to_completion();
+    sim.edit(|spec| (spec.image, spec.targets) = (None, vec!["m2".to_owned()]));
+    // Every decision is checked for assignments without a claim.
+    sim.settle();
+    assert_eq!(sim.running_images(), ["shop:v2"; 2]);
+}

@@ -396,7 +396,7 @@ impl Simulation {
     }
 
     pub fn message(&self) -> String {
-        self.waiting_on().map(|waiting| waiting.message(&self.state.header.name)).unwrap_or_default()
+        self.summary().status.waiting_on.map(|waiting| waiting.message).unwrap_or_default()
     }
 
     pub fn summary(&self) -> Summary {
