@@ -125,8 +125,7 @@ impl Applier {
         error.rejection().map(|message| format!("{workload_name}: {message}"))
     }
 
-    /// After a rollback, deletes a pod that the `StatefulSet` would never replace, and adds that to the message (rule
-    /// 18).
+    /// Deletes a pod that the `StatefulSet` would never replace, and adds that to the message (rule 18).
     ///
     /// If `images` is `None`, no revision is known to have failed. If it is empty, pods are selected by revision alone.
     pub(super) async fn recover_stuck_pods(
@@ -172,6 +171,9 @@ impl Applier {
         let Some(pod) = images.and_then(|images| stuck_pods::next_to_delete(&images, live, &pods)) else {
             return Ok(None);
         };
+        if assignment.effective_intent() == crds::Intent::Apply && !stuck_pods::is_due_for_update(pod, live, &pods) {
+            return Ok(None);
+        }
         if self.policy.keeps_stuck_pods {
             return Err(Error::NotAllowed(format!("pod '{}' is stuck", pod.name)));
         }

@@ -217,8 +217,8 @@ impl Applier {
 
     /// Finishes a reconcile once all objects are in sync.
     ///
-    /// Prunes objects of earlier revisions once the current ones are ready, and deletes stuck `StatefulSet` pods after
-    /// a rollback. Returns the assessment to report and an optional requeue time.
+    /// Prunes objects of earlier revisions once the current ones are ready, and deletes stuck `StatefulSet` pods.
+    /// Returns the assessment to report and an optional requeue time.
     async fn finish_sync(
         &self,
         ctx: &mut SyncContext<'_>,
@@ -248,7 +248,7 @@ impl Applier {
             self.save_state(ctx).await?;
         }
         let mut assessment = assessment;
-        for target in ctx.desired.objects.iter().filter(|_| ctx.desired.is_rollback) {
+        for target in &ctx.desired.objects {
             let unready_object =
                 ctx.live_objects.get(&target.object).filter(|live| !live.readiness.is_ready_or_unchecked());
             let live = unready_object.and_then(|live| Workload::from_json(&live.value));

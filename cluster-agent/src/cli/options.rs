@@ -203,7 +203,7 @@ pub struct CommonOptions {
     /// manifests value. Defaults to none, whatever the credentials allow.
     #[arg(long, value_name = "JSON", default_value = "{}")]
     pub manifests: String,
-    /// Report `StatefulSet` pods that are stuck after a rollback instead of deleting them.
+    /// Report `StatefulSet` pods that block a rollback or an update instead of deleting them.
     #[arg(long)]
     pub keep_stuck_pods: bool,
     /// Number of log lines of a failed container to report to the hub, at most 10. Anyone who can view rollouts on the

@@ -83,6 +83,8 @@ pub struct Workload {
     pub blocked_reason: Option<String>,
     /// The desired pod revision, if known.
     pub update_revision: Option<String>,
+    /// The last template revision that all pods of a `StatefulSet` had.
+    pub current_revision: Option<String>,
     /// The Argo CD or Flux object that syncs the workload from Git, if any.
     pub gitops_owner: Option<GitOpsOwner>,
     managed_fields: Vec<ManagedFieldsEntry>,
@@ -205,6 +207,7 @@ impl Workload {
             max_unavailable: None,
             blocked_reason: None,
             update_revision: None,
+            current_revision: None,
             gitops_owner: GitOpsOwner::from_metadata(metadata),
             managed_fields: metadata.managed_fields.clone().unwrap_or_default(),
         }
@@ -308,6 +311,7 @@ impl From<&StatefulSet> for Workload {
             ready: status.ready_replicas.unwrap_or(0),
             selector: spec.selector.clone(),
             update_revision: status.update_revision.clone(),
+            current_revision: status.current_revision.clone(),
             available: status.available_replicas.unwrap_or(0),
             ..Self::from_template(WorkloadKind::StatefulSet, &object.metadata, spec.template.spec.as_ref())
         }

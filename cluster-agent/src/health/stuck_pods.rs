@@ -1,9 +1,9 @@
-//! Deletes stuck `StatefulSet` pods after a rollback.
+//! Deletes stuck `StatefulSet` pods after a rollback or a fix.
 //!
-//! The `StatefulSet` controller does not replace a pod that never became ready when the template is reverted, so the
+//! The `StatefulSet` controller does not replace a pod that never became ready when the template changes, so the
 //! agent deletes such pods one at a time. The selection is pure; [`list_pods`] and [`delete`] require a client.
 //!
-//! Only unready pods of the failed revision are deleted, by UID. A ready pod is never deleted. With `OnDelete`, ready
+//! Only unready pods of an outdated template are deleted, by UID. A ready pod is never deleted. With `OnDelete`, ready
 //! pods wait for manual deletion, and unready pods are recreated from the restored template.
 
 use std::collections::BTreeMap;
@@ -54,15 +54,20 @@ impl StatefulSetPod {
     }
 }
 
-/// Returns true if pods can be stuck: the previous template is restored and the `StatefulSet` is not becoming healthy.
+/// Returns true if pods can be stuck: the template has changed and the `StatefulSet` is not becoming healthy.
 ///
-/// Until the controller has observed the rollback, `updateRevision` may still name the failed revision.
+/// Until the controller has observed the change, `updateRevision` may still name the failed revision.
 pub fn may_have_stuck_pods(assignment: &Assignment, live: &Workload) -> bool {
-    assignment.effective_intent() == Intent::Rollback
+    let is_rolling = live.strategy != Strategy::OnDelete;
+    let replaces_pods = match assignment.effective_intent() {
+        Intent::Rollback => is_rolling || started_with_one_template(assignment),
+        Intent::Apply => is_rolling && assignment.healthy_at().is_none(),
+        Intent::Observe | Intent::Withdraw => false,
+    };
+    replaces_pods
         && live.kind == WorkloadKind::StatefulSet
         && live.update_revision.is_some()
         && live.observed_generation >= live.generation
-        && (live.strategy != Strategy::OnDelete || started_with_one_template(assignment))
 }
 
 /// Returns true if all pods ran the previous template before the rollout, so that a different image implies the failed
@@ -100,6 +105,14 @@ pub fn next_to_delete<'a>(
             && (images.is_empty() || images.iter().any(|(name, image)| pod.images.get(name) != Some(image)))
     };
     pods.iter().filter(is_stuck).max_by_key(|pod| pod.ordinal)
+}
+
+/// Returns true if an update may replace the stuck `pod`: the pod is next in the update order, or it is left from an
+/// update that never finished. Any other pod may only be restarting, and waits for its turn.
+pub fn is_due_for_update(pod: &StatefulSetPod, live: &Workload, pods: &[StatefulSetPod]) -> bool {
+    let mut ahead = pods.iter().filter(|other| other.ordinal > pod.ordinal);
+    live.current_revision.as_ref().is_some_and(|current| *current != pod.revision)
+        || ahead.all(|other| live.update_revision.as_ref() == Some(&other.revision))
 }
 
 /// Lists the pods that a workload owns.
@@ -215,6 +228,16 @@ mod tests {
         let mut unobserved = workload(STATEFUL_SET, &[]);
         unobserved.generation = unobserved.observed_generation + 1;
         assert!(!may_have_stuck_pods(&rollback, &unobserved), "updateRevision still names the failed revision");
+    }
+
+    #[test]
+    fn rule_18_update_replaces_a_pod_of_the_current_revision_only_in_its_turn() {
+        let live = Workload { current_revision: Some("current".to_owned()), ..workload(STATEFUL_SET, &[]) };
+        assert!(may_have_stuck_pods(&read_accepted(&assignment(5)), &live));
+        for (stuck, ahead, is_due) in [("current", "current", false), ("current", OLD, true), (BAD, BAD, true)] {
+            let pods = [pod(1, stuck, "ledger:v1", false), pod(2, ahead, "ledger:v1", true)];
+            assert_eq!(is_due_for_update(&pods[0], &live, &pods), is_due, "{stuck} behind {ahead}");
+        }
     }
 
     #[test]

@@ -22,6 +22,8 @@ fn rule_51_previous_state_survives_deletion_and_recreation() {
     shared::TWO.run(async |playground| {
         tokio::join!(
             Box::pin(replaced_while_the_canary_runs_a_bad_image(playground)),
+            Box::pin(revert_by_recreation_rolls_back(playground)),
+            Box::pin(rule_18_fix_replaces_a_stuck_stateful_set_pod(playground)),
             Box::pin(change_by_hand_in_between_is_kept(playground)),
             Box::pin(fields_are_restored_under_another_name(playground)),
             Box::pin(manifests_are_restored(playground, "again-same", "again-same")),
@@ -53,6 +55,31 @@ async fn replaced_while_the_canary_runs_a_bad_image(playground: &Playground) {
     wait_for_tags(playground, name, ["v1", "v1"]).await;
 }
 
+/// The second member is restored although the new rollout's steps do not reach it.
+async fn revert_by_recreation_rolls_back(playground: &Playground) {
+    let name = "again-reverted";
+    apply(playground, &rollout(name, &manifests(name, "v1"), PATIENT)).await;
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+    run_and_delete(playground, name, &manifests(name, "v2")).await;
+    let strategy = "{canary: {steps: [{setWeight: 50, approval: Required}]}}";
+    apply(playground, &rollout(name, &manifests(name, "v1"), strategy)).await;
+    wait_for_reason(playground, name, "Approval").await;
+    wait_for_tags(playground, name, ["v1", "v1"]).await;
+    let config_maps =
+        ["-n", "shop", "get", "cm", "-l", "of=again-reverted", "-o", "jsonpath={.items[*].metadata.name}"];
+    assert_eq!(kubectl_on(playground, EAST, &config_maps).await, "again-reverted-v1");
+}
+
+/// The `StatefulSet` controller waits forever for the broken pod (kubernetes/kubernetes#67250).
+async fn rule_18_fix_replaces_a_stuck_stateful_set_pod(playground: &Playground) {
+    let manifest = |tag| rollout("ledger", &images("ledger", tag).replace("Deployment", "StatefulSet"), PATIENT);
+    apply(playground, &manifest(BAD)).await;
+    let updated = ["-n", "shop", "get", "sts", "ledger", "-o", "jsonpath={.status.updatedReplicas}"];
+    wait_for_output(&member_kubectl(playground, EAST), &updated, "1").await;
+    replace(playground, "ledger", &manifest("v3")).await;
+    wait_for_phase(playground, "ledger", Phase::Succeeded).await;
+}
+
 async fn change_by_hand_in_between_is_kept(playground: &Playground) {
     let name = "again-edited";
     create_deployments(playground, name, "v1").await;
@@ -82,10 +109,7 @@ async fn fields_are_restored_under_another_name(playground: &Playground) {
 
 /// The unfinished run creates one `ConfigMap` and prunes another. The next rollout lists neither.
 async fn manifests_are_restored(playground: &Playground, name: &str, next_name: &str) {
-    let manifests = |tag: &str| {
-        let metadata = format!("{{namespace: shop, name: {name}-{tag}, labels: {{test: again, of: {name}}}}}");
-        format!("manifests: [{}, {{apiVersion: v1, kind: ConfigMap, metadata: {metadata}}}]", deployment(name, tag))
-    };
+    let manifests = |tag| manifests(name, tag);
     let selector = format!("of={name}");
     let config_maps = ["-n", "shop", "get", "cm", "-l", &selector, "-o", "jsonpath={.items[*].metadata.name}"];
     apply(playground, &rollout(name, &manifests("v1"), "{maxConcurrency: 2, canary: {steps: [{setWeight: 100}]}}"))
@@ -153,6 +177,12 @@ fn image(tag: &str) -> String {
 
 fn images(name: &str, tag: &str) -> String {
     format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {{app: '{}'}}}}", image(tag))
+}
+
+/// Returns a payload with a Deployment, and a `ConfigMap` whose name ends in the tag.
+fn manifests(name: &str, tag: &str) -> String {
+    let metadata = format!("{{namespace: shop, name: {name}-{tag}, labels: {{test: again, of: {name}}}}}");
+    format!("manifests: [{}, {{apiVersion: v1, kind: ConfigMap, metadata: {metadata}}}]", deployment(name, tag))
 }
 
 fn deployment(name: &str, tag: &str) -> String {

@@ -10,13 +10,16 @@ use crds::{
 };
 
 use super::draft::Draft;
+use super::revert;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::claims::targets_of;
 use crate::model::decision::{Command, EventKind};
 use crate::progress::reports::rollback_report;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{MemberRecord, MemberStage, PayloadKind, RetainedState, Run, Stage, UpdateStatus};
+use crate::{
+    Campaign, MemberRecord, MemberStage, PayloadKind, RetainedState, RetainedStates, Run, Stage, UpdateStatus,
+};
 
 /// The maximum number of deleted rollouts in [`Inherited::rollouts`], as set by the schema. A rollout is added to an
 /// existing list only if it was deleted before its agent reported.
@@ -57,6 +60,10 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
         binding_serial: draft.inputs.binding(name)?.serial,
         kind: PayloadKind::of(&run.payload.content),
         previous: record.previous.clone()?,
+        accepted_revision: header
+            .accepted_revision
+            .clone()
+            .filter(|accepted| *accepted != run.revision && record.run > header.settled_run),
         origin,
     })
 }
@@ -74,6 +81,10 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind)
     }
     let retained = draft.inputs.claims.retained.for_targets(&targets_of(&campaign.run.payload));
     let mut planned: BTreeSet<&String> = campaign.members.iter().collect();
+    if returns_to_retained_states(draft, &campaign, &retained) {
+        let message = "Spec reverted to the state before the last run of a deleted rollout. Rolling back the clusters that it updated.";
+        revert::start_rollback(draft, message);
+    }
     let mut heirs = Vec::new();
     for (uid, members) in retained.newest_first() {
         // A member that is already part of this transaction may have no operation left.
@@ -96,6 +107,28 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind)
         );
         draft.emit_event(EventKind::Normal, "PreviousStateInherited", &message);
     }
+}
+
+/// Returns whether a new rollout asks for the previous state of every member that it inherits. That is how a revert
+/// arrives from a tool that recreates objects instead of updating them.
+fn returns_to_retained_states(draft: &Draft<'_>, campaign: &Campaign, retained: &RetainedStates) -> bool {
+    let run = &campaign.run;
+    if !run.is_progressing() || !draft.state.members.is_empty() {
+        return false;
+    }
+    let rollouts = retained.newest_first();
+    let states = campaign.members.iter().filter_map(|name| {
+        let state = rollouts.iter().find_map(|(_, members)| members.get(name))?;
+        can_inherit(draft, run, name, state).then_some((name, state))
+    });
+    let is_previous = |(name, state): (&String, &RetainedState)| {
+        // A payload for other containers says nothing about the unfinished change.
+        let mut containers = run.payload.workload().into_iter().flat_map(|workload| workload.images.keys());
+        let covers_change = containers.any(|container| state.origin.containers.contains(container));
+        state.accepted_revision.as_ref() == Some(&run.revision)
+            || (covers_change && draft.inputs.runs_revision(run, name, &state.previous.images))
+    };
+    states.map(is_previous).reduce(|all, next| all && next).unwrap_or(false)
 }
 
 fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) -> bool {

@@ -22,19 +22,25 @@ pub(super) fn roll_back_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
     // A stale watch may show the spec from before the run.
     let is_revert = |payload: &&Payload| draft.inputs.hub_fresh && draft.state.is_revert(&payload.revision);
     let Some(accepted) = rollout.payload.as_ref().filter(is_revert) else { return };
-    let is_quarantined = draft.state.run().is_some_and(|run| draft.state.header.quarantine.contains(&run.revision));
-    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|run| !run.is_rolled_back()) else { return };
-    (run.stage, run.finished_at, run.retry) = (Stage::RollingBack, None, false);
-    // A run that failed with `rollback.scope: Member` stays a failure.
-    run.failure.reverted = !is_quarantined;
+    let Some(run) = draft.state.run().filter(|run| !run.is_rolled_back()) else { return };
     let message = format!(
         "Spec reverted to accepted revision {}. Rolling back all clusters that run {} (revision {}) updated.",
         accepted.revision.short(),
         run.number,
         run.revision.short()
     );
+    start_rollback(draft, &message);
+}
+
+/// Starts a rollback of the latest run that rejects no revision. `message` is the text of the Event.
+pub(super) fn start_rollback(draft: &mut Draft<'_>, message: &str) {
+    let is_quarantined = draft.state.run().is_some_and(|run| draft.state.header.quarantine.contains(&run.revision));
+    let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
+    (run.stage, run.finished_at, run.retry) = (Stage::RollingBack, None, false);
+    // A run that failed with `rollback.scope: Member` stays a failure.
+    run.failure.reverted = !is_quarantined;
     draft.state.catch_up = None;
-    draft.emit_event(EventKind::Normal, "RevertStarted", &message);
+    draft.emit_event(EventKind::Normal, "RevertStarted", message);
 }
 
 /// Returns the restoring run for a reverted spec. Its only wave has the `members` that ran the payload before.

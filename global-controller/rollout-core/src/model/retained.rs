@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Content, Inherited, PreviousState};
+use crds::{Content, Inherited, PreviousState, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::{Map, Millis, Target};
@@ -27,6 +27,9 @@ pub struct RetainedState {
     pub kind: PayloadKind,
     /// The previous state.
     pub previous: PreviousState,
+    /// The revision that the deleted rollout had accepted before it updated the member, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_revision: Option<Revision>,
     /// What the agent needs to verify the state. The inheriting rollout fills in its scopes.
     pub origin: Inherited,
 }

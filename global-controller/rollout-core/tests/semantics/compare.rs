@@ -309,7 +309,8 @@ fn incomparable_queries_fail_validation_or_hold_the_run() {
         assert_eq!(fields, if rejected { vec!["spec.analysis.successRate.good"] } else { vec![] }, "{good}");
     }
     let mut sim = with_control_group();
-    sim.gates.success_rate.good = "good{cluster=\"{{cluster}}\"}[5m]".parse().unwrap();
+    sim.gates.success_rate.good =
+        "good{cluster=\"{{cluster}}\",revision=\"{{revision}}\"}[{{window}}]".parse().unwrap();
     sim.run_for(130);
     assert_eq!(sim.reason(), "GateInconclusive");
     assert!(sim.message().contains("good and total must use {{window}} and either {{cluster}}"), "{}", sim.message());

@@ -160,3 +160,16 @@ fn rule_11_rollout_that_is_recreated_paused_observes_its_members() {
     sim.settle();
     assert_eq!((sim.phase(), sim.summary().status.clusters), (Phase::Paused, Vec::new()));
 }
+
+#[test]
+fn rule_51_recreation_with_the_previous_state_rolls_back_without_steps() {
+    let mut sim = in_second_step();
+    assert!(sim.recreate());
+    sim.edit(|spec| {
+        spec.image = Some("v1".to_owned());
+        spec.steps = "[{setWeight: 30, approval: Required}]".to_owned();
+    });
+    sim.settle();
+    assert_eq!((tags(&sim).as_str(), sim.reason()), ("v1 v1 v1", "Approval"));
+    assert!(sim.state.header.quarantine.is_empty());
+}

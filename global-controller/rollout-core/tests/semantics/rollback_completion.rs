@@ -196,3 +196,9 @@ fn rule_34_deletion_during_a_rollback_finishes_the_rollback_first() {
     assert_eq!(others, ["Retain m03: previous v0"], "only m03 has not rolled back");
     assert_eq!(sim.decide_commands(), ["ReleaseFinalizer"]);
 }
+
+#[test]
+fn rule_48_run_is_not_on_hold_just_before_an_automatic_rollback() {
+    let sim = two_of_three_failed();
+    assert_eq!((sim.phase(), sim.reason()), (Phase::Progressing, "Decision"));
+}

@@ -309,6 +309,12 @@ fn remaining_pause_millis(stage: &Stage, now: Millis) -> Option<i64> {
 
 /// Returns the member problem that blocks all further updates, if any.
 fn blocking_member_problem(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> Option<WaitingOn> {
+    // The status can be written before the decision that rolls a failed member back. It must not report a hold then,
+    // because Helm and Flux give up on a stalled object.
+    let has_failed = view.count(MemberCategory::Overdue) + view.count(MemberCategory::UnhealthyTooLong) > 0;
+    if has_failed && run.strategy.failure_rules.mode == RollbackMode::Automatic {
+        return Some(WaitingOn::Decision);
+    }
     if let Some(members) = non_empty(view.problems(kind, MemberCategory::Overdue)) {
         return deadline_exceeded(members, run);
     }
