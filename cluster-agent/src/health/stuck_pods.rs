@@ -232,7 +232,8 @@ mod tests {
 
     #[test]
     fn rule_18_update_replaces_a_pod_of_the_current_revision_only_in_its_turn() {
-        let live = Workload { current_revision: Some("current".to_owned()), ..workload(STATEFUL_SET, &[]) };
+        let mut live = workload(STATEFUL_SET, &[]);
+        live.current_revision = Some("current".to_owned());
         assert!(may_have_stuck_pods(&read_accepted(&assignment(5)), &live));
         for (stuck, ahead, is_due) in [("current", "current", false), ("current", OLD, true), (BAD, BAD, true)] {
             let pods = [pod(1, stuck, "ledger:v1", false), pod(2, ahead, "ledger:v1", true)];

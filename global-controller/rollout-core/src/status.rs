@@ -196,7 +196,8 @@ impl StatusView<'_> {
             (count_stages(MemberStage::is_rollback_assigned), count_stages(MemberStage::has_pending_rollback));
         // A member that still runs the rejected revision has not rolled back.
         let unchanged: BTreeSet<&String> = members_without_known_good(state, inputs).into_iter().collect();
-        let is_stuck = |name: &&String| unchanged.contains(name) && !state.stage_of(name).has_pending_rollback();
+        let is_stuck =
+            |name: &&String| unchanged.contains(name) && matches!(state.stage_of(name), MemberStage::RolledBack { .. });
         let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
         let deferred_assigned = deferred.iter().filter(|name| state.stage_of(name).is_assigned()).count();

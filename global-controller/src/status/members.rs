@@ -120,8 +120,10 @@ impl AgentHints {
     /// hints.
     fn for_member(member: &MemberCluster, connected: Option<Condition>, revocation: Option<String>) -> Self {
         if member.spec.connection.connection_type == ConnectionType::Agent {
-            let (never_connected_hint, unreachable_hint) =
-                ("install the rollout-member chart in the cluster", "check that it is running and can reach the hub");
+            let (never_connected_hint, unreachable_hint) = (
+                "install the rollout-member chart in the cluster, or check the agent's log for a rejected enrollment token",
+                "check that it is running and can reach the hub",
+            );
             return Self {
                 noun: "agent",
                 never_connected_hint: never_connected_hint.to_owned(),

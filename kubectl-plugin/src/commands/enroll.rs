@@ -90,15 +90,22 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
         return Ok(ExitCode::SUCCESS);
     }
     apply_manifests(&member_access, &manifests).await?;
+    // The agent only reads its name and the hub address at startup.
+    let restart = ["--namespace", namespace, "rollout", "restart", DAEMON_SET];
     if let Some(manager) = manager {
-        // The agent only reads the hub address at startup.
-        run_in_member(&member_access, &["--namespace", namespace, "rollout", "restart", DAEMON_SET]).await?;
+        run_in_member(&member_access, &restart).await?;
         println!(
             "{name}: agent is managed by {manager}, so its spec and image are unchanged; restarting it to connect to {}",
             join_info.address
         );
     } else if arguments.no_agent {
         println!("{name}: enrollment Secret applied with hub address {}", join_info.address);
+        if let Some(old) = takeover::find_owner(&member_access, namespace).await?.filter(|old| old != name) {
+            match run_in_member(&member_access, &restart).await {
+                Ok(_) => println!("{name}: restarting the agent, which was enrolled as {old}"),
+                Err(error) => eprintln!("Warning: if the agent of {old} is still running, restart it: {error:#}"),
+            }
+        }
     } else {
         println!("{name}: agent applied; connecting to {}", join_info.address);
     }

@@ -67,8 +67,10 @@ fn next_binding(
     }
     let cluster_id = wanted.unwrap_or_else(|| old.cluster_id.clone());
     ensure!(Binding::is_valid_id(&cluster_id), "'{}' is not the UID of a namespace", sanitize_line(&cluster_id));
-    // A repeated command must not discard the previous states again.
-    let is_unchanged = cluster_id == old.cluster_id && (mode == old_mode || mode == BindingMode::Exclusive);
+    // A command that resolves nothing must not discard the previous states.
+    let is_working = problem.is_none() && !cluster_id.is_empty();
+    let is_unchanged =
+        cluster_id == old.cluster_id && (is_working || mode == old_mode || mode == BindingMode::Exclusive);
     Ok((stops_ignoring || !is_unchanged)
         .then(|| (Binding { serial: now.max(old.serial.saturating_add(1)), cluster_id }, mode)))
 }

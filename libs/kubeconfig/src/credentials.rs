@@ -1,6 +1,8 @@
 //! Obtains a user's credentials from the kubeconfig, from files or from an exec plugin.
 
+use std::convert::Infallible;
 use std::io::{IsTerminal as _, stderr, stdin};
+use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -11,7 +13,8 @@ use jiff::Timestamp;
 use kube::config::{AuthInfo, AuthProviderConfig, ExecConfig, ExecInteractiveMode};
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
-use tokio::process::Command;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::{ChildStderr, Command};
 
 use crate::Error;
 
@@ -21,6 +24,10 @@ const FILE_LIFETIME: Duration = Duration::from_mins(1);
 const PLUGIN_LIFETIME: Duration = Duration::from_hours(24);
 /// How long before their expiry a plugin's credentials are renewed, to allow for clock skew.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(30);
+/// How long error output is read after a plugin has failed. The output is already in the pipe by then.
+const ERROR_OUTPUT_WAIT: Duration = Duration::from_millis(100);
+/// The amount of error output that is kept, far more than is quoted.
+const MAX_ERROR_BYTES: usize = 64 * 1024;
 /// The timeout of a plugin without a terminal. Cloud CLIs take a few seconds.
 const PLUGIN_TIMEOUT: Duration = Duration::from_mins(1);
 /// The timeout of a plugin with a terminal, which may wait for a login in a browser.
@@ -142,16 +149,37 @@ async fn run_plugin(program: &str, exec: &ExecConfig) -> Result<Vec<u8>, String>
         .kill_on_drop(true)
         .spawn();
     let hint = exec.install_hint.as_ref().map(|hint| format!(". {}", hint.trim())).unwrap_or_default();
-    let child = child.map_err(|error| format!("cannot be started: {error}{hint}"))?;
+    let mut child = child.map_err(|error| format!("cannot be started: {error}{hint}"))?;
     let timeout = if has_user { LOGIN_TIMEOUT } else { PLUGIN_TIMEOUT };
-    let output = tokio::time::timeout(timeout, child.wait_with_output()).await;
-    let output = output.map_err(|_| format!("did not finish within {}s", timeout.as_secs()))?;
-    let output = output.map_err(|error| format!("failed: {error}"))?;
-    if output.status.success() {
-        return Ok(output.stdout);
-    }
+    let (pipe, mut errors) = (child.stderr.take(), Vec::new());
+    let failure = {
+        let mut read_errors = pin!(read_tail(pipe, &mut errors));
+        let output = tokio::select! {
+            output = tokio::time::timeout(timeout, child.wait_with_output()) => output,
+            never = &mut read_errors => match never {},
+        };
+        let failure = match output {
+            Ok(Ok(output)) if output.status.success() => return Ok(output.stdout),
+            Ok(Ok(output)) => format!("failed ({})", output.status),
+            Ok(Err(error)) => format!("failed: {error}"),
+            Err(_) => format!("did not finish within {}s", timeout.as_secs()),
+        };
+        let _ = tokio::time::timeout(ERROR_OUTPUT_WAIT, read_errors).await;
+        failure
+    };
     let inputs = variables.map(|(_, value)| value).chain(exec.args.iter().flatten().map(String::as_str));
-    Err(format!("failed ({}) {}", output.status, quote_errors(&output.stderr, inputs)).trim_end().to_owned())
+    Err(format!("{failure} {}", quote_errors(&errors, inputs)).trim_end().to_owned())
+}
+
+/// Keeps the end of a plugin's error output in `tail`. Never returns, so that no caller waits for the pipe to close: a
+/// background process of the plugin may hold it open.
+async fn read_tail(mut pipe: Option<ChildStderr>, tail: &mut Vec<u8>) -> Infallible {
+    while let Some(pipe) = &mut pipe
+        && pipe.read_buf(tail).await.is_ok_and(|count| count > 0)
+    {
+        tail.drain(..tail.len().saturating_sub(MAX_ERROR_BYTES));
+    }
+    std::future::pending().await
 }
 
 /// Returns the end of a plugin's error output, without its inputs and without words that look like credentials.

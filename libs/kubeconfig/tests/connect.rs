@@ -205,6 +205,11 @@ async fn user_works_or_fails_with_the_true_reason() {
         ("tokenFile: token, token: old".into(), "Bearer sesame\r\n"),
         ("token: sesame, tokenFile: '', client-certificate-data: '', exec: null, as: ''".into(), "Bearer sesame"),
         ("token: [sesame]".into(), "'users[0].user.token' has the wrong type"),
+        // The background process holds the error output open until the reader closes it.
+        (
+            exec(r#"while [ -p /dev/stderr ] && echo; do sleep 1; done >&2 & echo '{"status": {"token": "sesame"}}'"#),
+            "Bearer sesame",
+        ),
         ("username: a, password: b".into(), "Basic YTpi"),
         ("as: jo, as-groups: [dev]".into(), "impersonate-group: dev"),
         ("auth-provider: {name: oidc, config: {id-token: sesame}}".into(), "Bearer sesame"),

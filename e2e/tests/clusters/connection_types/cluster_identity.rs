@@ -29,6 +29,8 @@ async fn second_name_is_a_duplicate(playground: &Playground) {
     std::fs::write(&file, kubeconfig(playground, KUBEFED, SECOND)).unwrap();
     let message = wait_for_bound(playground, SECOND, "DuplicateCluster").await;
     assert!(message.contains(KUBEFED), "{message}");
+    let output = playground.plugin().ok(&["rebind", KUBEFED, "--distinct"]).await.unwrap();
+    assert!(output.contains("unchanged"), "the first member keeps its previous states: {output}");
     let (targets, strategy) = (format!("targetClusters: [{SECOND}]"), "{canary: {steps: [{setWeight: 100}]}}");
     apply(playground, &rollout("twice", &targets, "registry.example.com/checkout:v3", strategy)).await;
     assert_eq!(wait_for_reason(playground, "twice", "ClusterMismatch").await.counts.healthy, 0);

@@ -14,6 +14,10 @@ use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
 use crate::{MemberSelection, MemberStage};
 
+/// The maximum number of orphaned clusters per run, which adds 4 KiB to its header. One is enough to report a rollback as
+/// incomplete.
+const MAX_ORPHANED_CLUSTERS: usize = 64;
+
 /// Withdraws from every member that has a record but is not in the plan. Returns whether there is any such member.
 ///
 /// A member that was skipped for lacking the workload stays observed, so that it can join once it has the workload. A
@@ -130,7 +134,21 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot
 
 fn forget_member(draft: &mut Draft<'_>, name: &str) {
     if draft.reserve_member(name) {
+        record_orphaned_cluster(draft, name);
         draft.remove_record(name);
         draft.push_command(Command::Forget { member: name.to_owned() });
+    }
+}
+
+/// Remembers the cluster of an updated member that is forgotten before the run ends.
+fn record_orphaned_cluster(draft: &mut Draft<'_>, name: &str) {
+    let record = draft.state.members.get(name).filter(|_| draft.state.stage_of(name).is_assigned());
+    let Some((record, assignment)) = record.zip(draft.inputs.assignments.get(name)) else { return };
+    let (cluster_id, assigned_at) = (assignment.spec.binding.cluster_id.clone(), record.assigned_at);
+    if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|run| !run.is_finished())
+        && !cluster_id.is_empty()
+        && run.orphaned_clusters.len() < MAX_ORPHANED_CLUSTERS
+    {
+        run.orphaned_clusters.insert(cluster_id, assigned_at);
     }
 }

@@ -107,7 +107,7 @@ fn end_rollback(draft: &mut Draft<'_>) {
         draft.emit_event(kind, reason, &message);
     } else {
         let (members, cause) = if overdue.is_empty() {
-            (unchanged, "the revision was already running before the run".to_owned())
+            (unchanged, "no state from before the revision is known".to_owned())
         } else {
             (overdue, format!("deadline exceeded; {} rolled back", rolled_back.saturating_sub(unchanged.len())))
         };

@@ -1,5 +1,7 @@
 //! A run is one attempt to bring the fleet to a revision. It is stored as one flat record.
 
+use std::collections::BTreeMap;
+
 use crds::{IntOrPercent, OnDrift, Revision};
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +66,10 @@ pub struct Run {
     /// the run has succeeded, this stays set until the other members have caught up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
+    /// The clusters whose member was deleted or rebound after the run updated it: the time of the update, by cluster ID.
+    /// A later member for such a cluster runs the revision and has no previous state (rule 53).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub orphaned_clusters: BTreeMap<String, Millis>,
 }
 
 /// The last seen copy of the spec fields that a run follows, used to detect changes.
@@ -324,6 +330,7 @@ impl Run {
             gating: GateProgress::default(),
             cordoned_peak: 0,
             restoring: false,
+            orphaned_clusters: BTreeMap::new(),
             rollback_check: RollbackCheck::Pending,
         }
     }

@@ -10,7 +10,7 @@ use crds::{
 
 use super::reports::confirms_applied;
 use crate::common::member_groups::MemberGroups;
-use crate::{Inputs, MemberRecord, MemberStage, Millis, Reachability, RolloutState, Run};
+use crate::{Inputs, MemberInfo, MemberRecord, MemberStage, Millis, Reachability, RolloutState, Run, UpdateStatus};
 
 /// The rollback category of an updated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,8 +174,8 @@ pub(crate) fn proves_rollback(
 }
 
 /// Returns the members on which a rollback from the latest run cannot remove its revision, because their previous state
-/// is that revision (rule 30). For example, a user applied it by hand first.
-pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &Inputs) -> Vec<&'a String> {
+/// is that revision (rule 30). For example, a user applied it by hand first, or renamed an updated member.
+pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> Vec<&'a String> {
     // A revert rejects no revision, and the next run updates these members.
     let Some(run) = state.run().filter(|run| !run.failure.reverted) else { return Vec::new() };
     let keeps_revision = |(name, record): &(&String, &MemberRecord)| {
@@ -190,7 +190,16 @@ pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &I
             && record.accepted_hash != Some(content_hash(run, name, inputs))
             && inputs.has_agent(name)
     };
-    state.members.iter().filter(keeps_revision).map(|(name, _)| name).collect()
+    let mut names: Vec<_> = state.members.iter().filter(keeps_revision).map(|(name, _)| name).collect();
+    if run.is_rolled_back() && !run.orphaned_clusters.is_empty() {
+        // A member with the same ID that was bound before the update is a clone.
+        let is_orphan = |(name, member): &(&String, &MemberInfo)| {
+            run.orphaned_clusters.get(&member.binding.cluster_id).is_some_and(|at| *at < member.binding.serial)
+                && state.members.get(*name).is_none_or(|record| record.updated == UpdateStatus::No)
+        };
+        names.extend(inputs.members.iter().filter(is_orphan).map(|(name, _)| name));
+    }
+    names
 }
 
 /// Returns the hash of the content that a member receives in a run.

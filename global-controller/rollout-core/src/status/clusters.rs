@@ -32,7 +32,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     list.add_all(
         &members_without_known_good(state, inputs),
         "Failed",
-        "Not rolled back: the cluster already ran this revision before the run",
+        "Not rolled back: no state from before this revision is known",
     );
     if let Some(rollout) = inputs.desired.rollout() {
         let MemberSelection { members, missing } = select_members(rollout, &inputs.members);

@@ -57,3 +57,22 @@ fn rule_53_new_cluster_never_gets_the_rollback_of_the_old_one() {
     assert!(lines.iter().all(|line| !line.starts_with("Rollback m1")), "{lines:?}");
     assert!(sim.assignments.get("m1").is_none());
 }
+
+#[test]
+fn rule_53_cluster_that_is_renamed_after_its_update_is_not_reported_as_rolled_back() {
+    for (is_renamed, phase) in [(true, Phase::Failed), (false, Phase::RolledBack)] {
+        let mut sim = fleet();
+        sim.settle();
+        sim.delete_member("m1");
+        sim.add_member("m3", "prod");
+        // Otherwise, the member is a clone that was bound before the update.
+        let serial = if is_renamed { sim.now + 1 } else { 1 };
+        sim.members.get_mut("m3").unwrap().binding = Binding { serial, cluster_id: "old".to_owned() };
+        sim.edit(|spec| spec.targets = vec!["m2".to_owned(), "m3".to_owned()]);
+        sim.settle();
+        sim.submit_action(crds::ActionKind::Abort);
+        sim.run_to_completion();
+        assert_eq!((sim.phase(), sim.summary().status.counts.rolled_back), (phase, 1));
+        assert_eq!(sim.message().contains("still runs on cluster m3"), is_renamed, "{}", sim.message());
+    }
+}

@@ -131,7 +131,7 @@ fn rule_30_member_that_already_ran_the_revision_is_not_reported_as_rolled_back()
     let counts = sim.summary().status.counts;
     assert_eq!((sim.phase(), sim.reason(), counts.rolled_back), (Phase::Failed, "RollbackIncomplete", 0));
     assert!(sim.message().contains("still runs on cluster m1, where it was already running"), "{}", sim.message());
-    assert_eq!(sim.state_of("m1"), "Failed: Not rolled back: the cluster already ran this revision before the run");
+    assert_eq!(sim.state_of("m1"), "Failed: Not rolled back: no state from before this revision is known");
     // The rejected revision does not stay the rollback target.
     set_by_hand(&mut sim, "m1", "fix");
     sim.edit(|spec| spec.image = Some("bad-2".to_owned()));

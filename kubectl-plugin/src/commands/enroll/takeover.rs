@@ -58,11 +58,8 @@ pub(super) async fn check_name(
 /// Fails if a member manages the cluster, because enrolling would replace that member's agent or its permissions. The ID
 /// alone does not show that, since clones share it.
 async fn check_owner(hub: &HubClient, member_access: &Connection, namespace: &str, cluster_id: &str) -> Result<()> {
-    let template = format!("--output=go-template={{{{index .data \"{FENCES_KEY}\"}}}}");
-    let get = ["configmap", FENCES_CONFIG_MAP, "--namespace", namespace, template.as_str()];
-    let fences: Value = serde_json::from_str(&get_if_permitted(member_access, &get).await?).unwrap_or_default();
-    if let Some(owner) = fences["owner"]["member"].as_str().filter(|owner| crds::is_dns_label(owner))
-        && find_bound_id(hub, owner).await?.as_deref() == Some(cluster_id)
+    if let Some(owner) = find_owner(member_access, namespace).await?
+        && find_bound_id(hub, &owner).await?.as_deref() == Some(cluster_id)
     {
         bail!(
             "the cluster is already member {owner} (cluster ID {cluster_id}); nothing was changed. If it is a clone of that \
@@ -71,6 +68,14 @@ async fn check_owner(hub: &HubClient, member_access: &Connection, namespace: &st
         );
     }
     Ok(())
+}
+
+/// Returns the member for which an agent last worked in the cluster's `namespace`, if that is known.
+pub(super) async fn find_owner(member_access: &Connection, namespace: &str) -> Result<Option<String>> {
+    let template = format!("--output=go-template={{{{index .data \"{FENCES_KEY}\"}}}}");
+    let get = ["configmap", FENCES_CONFIG_MAP, "--namespace", namespace, template.as_str()];
+    let fences: Value = serde_json::from_str(&get_if_permitted(member_access, &get).await?).unwrap_or_default();
+    Ok(fences["owner"]["member"].as_str().filter(|owner| crds::is_dns_label(owner)).map(str::to_owned))
 }
 
 /// Returns the cluster ID of a member, which is empty if the member is unbound, or `None` if there is no such member.
