@@ -49,7 +49,7 @@ pub use v1alpha1::analysis::{
 };
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
-pub use v1alpha1::assignment::inherited::{DeletedRollout, Inherited};
+pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
 pub use v1alpha1::assignment::pod_state::PodState;
 pub use v1alpha1::assignment::{

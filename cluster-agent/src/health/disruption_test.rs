@@ -73,7 +73,7 @@ fn deployment() -> Value {
 }
 
 #[tokio::test]
-async fn rule_28_pods_tell_a_disruption_from_a_failure() {
+async fn rule_28_pods_distinguish_a_disruption_from_a_failure() {
     let pending = with(starting(), "", "status", json!({"phase": "Pending"}));
     let oom = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
     let pull_after_crash = with(waiting("ErrImagePull"), "/status/containerStatuses/0", "lastState", oom.clone());

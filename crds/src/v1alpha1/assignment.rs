@@ -17,8 +17,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedManifests, CLUSTER_PLACEHOLDER, Deadline, Inherited, OnBehalfOf, OnDeadline, OnDrift, PodState, Revision,
-    WorkloadKind, images_hash,
+    AssignedManifests, CLUSTER_PLACEHOLDER, Deadline, OnBehalfOf, OnDeadline, OnDrift, PodState, PreviousStateOrigin,
+    Revision, WorkloadKind, images_hash,
 };
 
 /// The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
@@ -80,7 +80,7 @@ pub struct RolloutAssignmentSpec {
     /// Set if previous was recorded by a deleted rollout. It is then valid only while the cluster still runs what that
     /// rollout applied. Otherwise the agent restores nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<Inherited>,
+    pub inherited: Option<PreviousStateOrigin>,
     /// Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
     /// Withdraw. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -71,7 +71,7 @@ pub use lint::{lint, lint_approvals, lint_assignments, lint_decision};
 pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};
 pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
 pub use model::campaign::Campaign;
-pub use model::claims::{Claim, ClaimTable, Claims, Target, TargetError, claim_of, targets, targets_of};
+pub use model::claims::{Claim, ClaimTable, Claims, claim_of, targets, targets_of};
 pub use model::decision::{Command, Decision, Event, EventKind, MAX_MEMBERS_PER_DECISION};
 pub use model::history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use model::hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
@@ -85,6 +85,7 @@ pub use model::run::{Clock, FailureCause, GateProgress, Limits, RollbackCheck, R
 pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT};
 pub use model::stability::Stability;
 pub use model::state::{Header, Hold, RolloutState};
+pub use model::target::{Target, TargetError};
 pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
 pub use planning::selection::{MemberSelection, select_members};
 pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};

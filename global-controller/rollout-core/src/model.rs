@@ -18,3 +18,4 @@ pub(crate) mod run;
 pub(crate) mod size;
 pub(crate) mod stability;
 pub(crate) mod state;
+pub(crate) mod target;

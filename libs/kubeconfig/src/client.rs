@@ -69,7 +69,7 @@ fn build(config: Config, credentials: Credentials) -> Result<ClientBuilder<Servi
     let namespace = config.default_namespace.clone();
     let (now, lifetime) = (Instant::now(), credentials.lifetime);
     let session = Ok(Arc::new(Session::new(&config, credentials, None)?));
-    let state = Mutex::new(State { session, obtained_at: now, lifetime });
+    let state = Mutex::new(CachedSession { session, obtained_at: now, lifetime });
     let transport = Arc::new(Transport { config, state });
     let service = stack.service_fn(move |request| Arc::clone(&transport).send(request));
     Ok(ClientBuilder::new(service.boxed(), namespace))
@@ -77,17 +77,17 @@ fn build(config: Config, credentials: Credentials) -> Result<ClientBuilder<Servi
 
 struct Transport {
     config: Config,
-    state: Mutex<State>,
+    state: Mutex<CachedSession>,
 }
 
 /// The result of the last attempt to obtain credentials.
-struct State {
+struct CachedSession {
     session: Result<Arc<Session>, Error>,
     obtained_at: Instant,
     lifetime: Duration,
 }
 
-impl State {
+impl CachedSession {
     fn is_current(&self) -> bool {
         self.obtained_at.elapsed() < self.lifetime.max(MIN_RENEWAL_INTERVAL)
     }

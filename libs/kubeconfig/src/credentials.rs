@@ -129,7 +129,7 @@ fn provider_token(provider: &AuthProviderConfig) -> Result<&str, Error> {
 }
 
 /// Returns the output of a plugin, or the predicate of a sentence about its failure.
-async fn run_plugin(program: &str, exec: &ExecConfig) -> Result<Vec<u8>, String> {
+async fn run_plugin(command: &str, exec: &ExecConfig) -> Result<Vec<u8>, String> {
     let is_interactive = exec.interactive_mode != Some(ExecInteractiveMode::Never) && stdin().is_terminal();
     if exec.interactive_mode == Some(ExecInteractiveMode::Always) && !is_interactive {
         return Err("needs a terminal (interactiveMode is Always)".to_owned());
@@ -139,7 +139,7 @@ async fn run_plugin(program: &str, exec: &ExecConfig) -> Result<Vec<u8>, String>
     let variables = exec.env.iter().flatten();
     let variables = variables.filter_map(|entry| Some((entry.get("name")?, entry.get("value").map_or("", |v| v))));
     let has_user = is_interactive || stderr().is_terminal();
-    let child = Command::new(program)
+    let child = Command::new(command)
         .args(exec.args.iter().flatten())
         .envs(variables.clone())
         .env("KUBERNETES_EXEC_INFO", info.to_string())

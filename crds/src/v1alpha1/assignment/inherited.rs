@@ -8,7 +8,7 @@ use crate::Scopes;
 /// The origin of a previous state that was recorded by a deleted rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct Inherited {
+pub struct PreviousStateOrigin {
     /// The deleted rollouts for which the agent may store the snapshot, most recent first. At most 8.
     #[schemars(length(max = 8))]
     pub rollouts: Vec<DeletedRollout>,

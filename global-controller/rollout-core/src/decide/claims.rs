@@ -10,10 +10,10 @@ use crds::Intent;
 
 use super::draft::Draft;
 use crate::analysis::missing_source;
-use crate::model::claims::{Target, claim_of, targets, targets_of};
+use crate::model::claims::{claim_of, targets, targets_of};
 use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
-use crate::{MemberSelection, MemberStage, Rollout, RolloutState, Stage, WaitingOn, catch_up_targets};
+use crate::{MemberSelection, MemberStage, Rollout, RolloutState, Stage, Target, WaitingOn, catch_up_targets};
 
 /// The maximum number of claims taken in a decision that also writes assignments. If more are missing, they are taken
 /// first in separate decisions, so that assignments never compete with claims for transaction capacity.

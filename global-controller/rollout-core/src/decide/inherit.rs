@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use crds::{
-    DeletedRollout, Fence, Inherited, PreviousState, ReportOutcome, RolloutAssignmentSpec, Scopes, WorkloadObservation,
+    DeletedRollout, Fence, PreviousState, PreviousStateOrigin, ReportOutcome, RolloutAssignmentSpec, Scopes,
+    WorkloadObservation,
 };
 
 use super::draft::Draft;
@@ -21,7 +22,7 @@ use crate::{
     Campaign, MemberRecord, MemberStage, PayloadKind, RetainedState, RetainedStates, Run, Stage, UpdateStatus,
 };
 
-/// The maximum number of deleted rollouts in [`Inherited::rollouts`], as set by the schema. A rollout is added to an
+/// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
 /// existing list only if it was deleted before its agent reported.
 const MAX_ORIGINS: usize = 8;
 
@@ -44,10 +45,10 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     if !draft.state.is_updated(record) || matches!(record.stage, MemberStage::RolledBack { .. }) {
         return None;
     }
-    let mut origin = record
-        .inherited
-        .clone()
-        .unwrap_or(Inherited { applied: record.updated == UpdateStatus::Yes, ..Inherited::default() });
+    let mut origin = record.inherited.clone().unwrap_or(PreviousStateOrigin {
+        applied: record.updated == UpdateStatus::Yes,
+        ..PreviousStateOrigin::default()
+    });
     if record.inherited.is_none() || record.assigned_at != 0 || record.stage.is_rollback_assigned() {
         let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
@@ -144,7 +145,7 @@ fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) 
 fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     let manifests = run.payload.manifests().into_iter().flat_map(|manifests| &manifests.objects);
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
-    record.inherited = Some(Inherited { scopes: Scopes::from_objects(&objects), ..state.origin.clone() });
+    record.inherited = Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() });
     record.previous = Some(state.previous.clone());
     record.containers = state.origin.containers.iter().cloned().collect();
     record.updated = UpdateStatus::Yes;

@@ -68,7 +68,7 @@ pub enum TemplateError {
 
 /// A placeholder that has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Unresolved {
+pub(crate) enum UnresolvedPlaceholder {
     /// The member lacks the label with this key, or its value is empty.
     Label(String),
     /// The payload has no single namespace.
@@ -235,17 +235,17 @@ impl Template {
     }
 
     /// Returns the first placeholder that has no value.
-    fn find_unresolved(&self, values: PlaceholderValues<'_>) -> Option<Unresolved> {
+    fn find_unresolved(&self, values: PlaceholderValues<'_>) -> Option<UnresolvedPlaceholder> {
         self.parts.iter().filter(|part| part.value_in(values).is_none_or(str::is_empty)).find_map(|part| match part {
-            Part::Label(key) => Some(Unresolved::Label(key.clone())),
-            Part::Namespace => Some(Unresolved::Namespace),
-            Part::Workload => Some(Unresolved::Workload),
+            Part::Label(key) => Some(UnresolvedPlaceholder::Label(key.clone())),
+            Part::Namespace => Some(UnresolvedPlaceholder::Namespace),
+            Part::Workload => Some(UnresolvedPlaceholder::Workload),
             Part::Text(_) | Part::Cluster | Part::Revision | Part::Window => None,
         })
     }
 
     /// Renders the template. Fails if a placeholder has no value, because an empty matcher would select other series.
-    pub(crate) fn render(&self, values: PlaceholderValues<'_>) -> Result<Query, Unresolved> {
+    pub(crate) fn render(&self, values: PlaceholderValues<'_>) -> Result<Query, UnresolvedPlaceholder> {
         if let Some(unresolved) = self.find_unresolved(values) {
             return Err(unresolved);
         }

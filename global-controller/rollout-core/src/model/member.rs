@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Inherited, OnDeadline, OnDrift, PreviousState, Revision, RolloutAssignmentSpec};
+use crds::{OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, OnConflict, Stability};
@@ -27,7 +27,7 @@ pub struct MemberRecord {
     /// Set if `previous` is inherited from a deleted rollout, until the agent has applied this rollout's revision. Until
     /// then, `previous` is valid only while the member still runs what the deleted rollout applied (rule 51).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<Inherited>,
+    pub inherited: Option<PreviousStateOrigin>,
     /// Whether anything was applied since `previous` was observed.
     pub updated: UpdateStatus,
     /// The containers whose images were assigned since `previous` was observed. A rollback restores these.

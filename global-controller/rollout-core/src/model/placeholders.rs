@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crds::{CLUSTER_PLACEHOLDER, Content, ObjectRef, Payload};
 
-use crate::gate::template::{PlaceholderValues, Unresolved};
+use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
 use crate::{Gate, Inputs, MemberRecord, Query, Run, Stage, Template, UpdateStatus};
 
 impl Run {
@@ -14,7 +14,7 @@ impl Run {
         template: &Template,
         (inputs, member): (&Inputs, Option<&str>),
         window_seconds: i64,
-    ) -> Result<Query, Unresolved> {
+    ) -> Result<Query, UnresolvedPlaceholder> {
         let (namespace, workload) = queried_workload(&self.payload);
         // If each member has its own object on the hub, the object's name contains a placeholder. For example,
         // `checkout-{{cluster}}` becomes `checkout-prod-us` in the query for member prod-us.
@@ -67,7 +67,7 @@ impl Run {
     }
 }
 
-impl Unresolved {
+impl UnresolvedPlaceholder {
     /// Describes what is missing on `member`, followed by the next step.
     pub(crate) fn describe(&self, member: &str) -> String {
         match self {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Content, Inherited, PreviousState, Revision};
+use crds::{Content, PreviousState, PreviousStateOrigin, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::{Map, Millis, Target};
@@ -31,7 +31,7 @@ pub struct RetainedState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_revision: Option<Revision>,
     /// What the agent needs to verify the state. The inheriting rollout fills in its scopes.
-    pub origin: Inherited,
+    pub origin: PreviousStateOrigin,
 }
 
 /// The kind of a payload.
