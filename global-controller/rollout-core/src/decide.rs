@@ -286,6 +286,7 @@ fn run_full_decision(draft: &mut Draft<'_>, rollout: &Rollout) -> Option<MemberS
 
 fn advance_latest(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
     observe::update_members(draft, CampaignKind::Latest);
+    revert::roll_back_inherited(draft);
     failures::handle_failures(draft, CampaignKind::Latest);
     rollback::advance_rollback(draft);
     actions::apply_retry(draft, CampaignKind::Latest, rollout);

@@ -11,7 +11,6 @@ use crds::{
 };
 
 use super::draft::Draft;
-use super::revert;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::claims::targets_of;
@@ -82,9 +81,10 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind)
     }
     let retained = draft.inputs.claims.retained.for_targets(&targets_of(&campaign.run.payload));
     let mut planned: BTreeSet<&String> = campaign.members.iter().collect();
-    if returns_to_retained_states(draft, &campaign, &retained) {
-        let message = "Spec reverted to the state before the last run of a deleted rollout. Rolling back the clusters that it updated.";
-        revert::start_rollback(draft, message);
+    if returns_to_retained_states(draft, &campaign, &retained)
+        && let Some(run) = draft.run_mut(kind)
+    {
+        run.reverts_inherited = true;
     }
     let mut heirs = Vec::new();
     for (uid, members) in retained.newest_first() {

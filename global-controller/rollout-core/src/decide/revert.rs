@@ -15,7 +15,8 @@ use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::planning::waves::raise_limits;
-use crate::{Campaign, FailureRules, Payload, RollbackCheck, Rollout, Run, Stage, Strategy};
+use crate::progress::reports::current_report;
+use crate::{Campaign, FailureRules, MemberStage, Payload, RollbackCheck, Rollout, Run, Stage, Strategy};
 
 /// Rolls back the latest run if the spec has returned to the accepted revision and members may still run the later one.
 pub(super) fn roll_back_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
@@ -32,8 +33,23 @@ pub(super) fn roll_back_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
     start_rollback(draft, &message);
 }
 
+/// Rolls back the members that a deleted rollout updated, if its successor asks for their previous state (rule 51).
+///
+/// This waits for one agent to confirm its inherited state, because the workloads may have been replaced since.
+pub(super) fn roll_back_inherited(draft: &mut Draft<'_>) {
+    let Some(run) = draft.state.run().filter(|run| run.reverts_inherited && run.is_progressing()) else { return };
+    let is_confirmed = draft.dirty_records().any(|(name, _)| {
+        let report = current_report(run, name, MemberStage::Observing, draft.inputs);
+        report.and_then(|(_, report)| report.workload.as_ref()).is_some_and(|observed| observed.inherits_previous)
+    });
+    if is_confirmed && draft.state.members.values().all(|record| record.assigned_at == 0) {
+        let message = "Spec reverted to the state before the last run of a deleted rollout. Rolling back the clusters that it updated.";
+        start_rollback(draft, message);
+    }
+}
+
 /// Starts a rollback of the latest run that rejects no revision. `message` is the text of the Event.
-pub(super) fn start_rollback(draft: &mut Draft<'_>, message: &str) {
+fn start_rollback(draft: &mut Draft<'_>, message: &str) {
     let is_quarantined = draft.state.run().is_some_and(|run| draft.state.header.quarantine.contains(&run.revision));
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
     (run.stage, run.finished_at, run.retry) = (Stage::RollingBack, None, false);

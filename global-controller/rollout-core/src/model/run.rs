@@ -12,6 +12,7 @@ use crate::{
 };
 
 /// One attempt to bring the fleet to a revision.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Run {
@@ -66,6 +67,9 @@ pub struct Run {
     /// the run has succeeded, this stays set until the other members have caught up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
+    /// Whether the revision is the previous state of every member that the run inherited (rule 51).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reverts_inherited: bool,
     /// The clusters whose member was deleted or rebound after the run updated it: the time of the update, by cluster ID.
     /// A later member for such a cluster runs the revision and has no previous state (rule 53).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -330,6 +334,7 @@ impl Run {
             gating: GateProgress::default(),
             cordoned_peak: 0,
             restoring: false,
+            reverts_inherited: false,
             orphaned_clusters: BTreeMap::new(),
             rollback_check: RollbackCheck::Pending,
         }

@@ -173,3 +173,15 @@ fn rule_51_recreation_with_the_previous_state_rolls_back_without_steps() {
     assert_eq!((tags(&sim).as_str(), sim.reason()), ("v1 v1 v1", "Approval"));
     assert!(sim.state.header.quarantine.is_empty());
 }
+
+#[test]
+fn rule_51_outdated_previous_state_does_not_make_a_new_rollout_a_revert() {
+    let mut sim = in_second_step();
+    assert!(sim.recreate());
+    for member in MEMBERS {
+        set_by_hand(&mut sim, member, "fix");
+    }
+    sim.edit(|spec| spec.image = Some("v1".to_owned()));
+    sim.run_to_completion();
+    assert_eq!((sim.phase(), sim.state.header.runs_started), (Phase::Succeeded, 1));
+}
