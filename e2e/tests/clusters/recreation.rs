@@ -13,8 +13,8 @@ use crate::common::{
 const UNFINISHED: &str = "{maxConcurrency: 2, canary: {steps: [{setWeight: 100, pause: 3600}]}}";
 /// Updates only the first member, and keeps a bad revision there for the rest of the test.
 const PATIENT: &str = "{progressDeadlineSeconds: 3600, canary: {steps: [{setWeight: 50}]}}";
-/// Updates only the first member, and soon rolls a bad revision back.
-const IMPATIENT: &str = "{progressDeadlineSeconds: 10, canary: {steps: [{setWeight: 50}]}}";
+/// Updates only the first member, and soon rolls a bad revision back. The deadline also applies to the rollback.
+const IMPATIENT: &str = "{progressDeadlineSeconds: 30, canary: {steps: [{setWeight: 50}]}}";
 const BAD: &str = "never-ready";
 
 #[test]
