@@ -5,8 +5,8 @@ use e2e::playground::Playground;
 use serde_json::{Value, json};
 
 use crate::common::{
-    CANARY, WEST, apply, kubectl_on, member_kubectl, rollout_of, shared, wait_for_describe, wait_for_phase,
-    wait_for_reason,
+    CANARY, WEST, apply, delete_and_withdraw, kubectl_on, member_kubectl, rollout_of, shared, wait_for_describe,
+    wait_for_phase, wait_for_reason,
 };
 use crate::fields::{APPLICATIONS, install_crds};
 
@@ -115,7 +115,7 @@ fn rule_28_disruptions_hold_the_run_and_crashes_fail_it() {
         on_canary(playground, "delete pods -l app=listed --wait=false").await;
         tokio::join!(recovers(playground, "deployment", "scaled"), recovers(playground, "replicaset", "listed"));
 
-        playground.kubectl().ok(&["delete", "csro", "--all"]).await.unwrap();
+        delete_and_withdraw(playground, "--all").await;
         for member in [CANARY, WEST] {
             let objects =
                 ["deploy/scaled", "deploy/starved", "deploy/crashing", "replicaset/listed", "application/parent"];

@@ -2,9 +2,9 @@
 //! keeps changing the image wins and is named in the status.
 
 use crate::common::{
-    BAD, CANARY, V1, V2, V3, WEST, apply, assignment, checkout_states, eventually, kubectl_on, member_kubectl,
-    members_with, rollout, set_image_manually, shared, wait_for_describe, wait_for_image, wait_for_phase,
-    wait_for_reason, wait_for_run, wait_for_status,
+    BAD, CANARY, V1, V2, V3, WEST, apply, assignment, checkout_states, delete_and_withdraw, eventually, kubectl_on,
+    member_kubectl, members_with, rollout, set_image_manually, shared, wait_for_describe, wait_for_image,
+    wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
 };
 use crate::fields::{KUSTOMIZATIONS, install_crds};
 use crds::{Intent, OnDrift, Phase, RolloutAssignment, images_hash};
@@ -157,16 +157,7 @@ async fn gitops_revert_is_not_contested(playground: &Playground) {
     wait_for_reason(playground, "checkout", "ManagedByGitOps").await;
     assert_eq!(checkout_states(playground).await, before);
     // The rollout can still be deleted, because that changes no workload.
-    playground.kubectl().ok(&["delete", "csro", "checkout", "--timeout=60s"]).await.unwrap();
-    eventually("its assignment to be withdrawn", || async {
-        match assignment(playground, CANARY, "checkout").await {
-            Err(error) if matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 404) => {
-                Ok(Ok(()))
-            }
-            other => Ok(Err(format!("{other:?}"))),
-        }
-    })
-    .await;
+    delete_and_withdraw(playground, "checkout").await;
 }
 
 /// Waits until the agent has recorded the image as applied. Before that, a different image does not count as drift.

@@ -1,8 +1,8 @@
 //! The preflight: analysis that cannot work holds a run before any member changes, and `plan` shows the same.
 
 use crate::common::{
-    EAST, V2, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, kubectl_on, rollout,
-    rollout_of, shared, wait_for_phase, wait_for_reason, wait_for_status,
+    EAST, V2, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, delete_and_withdraw,
+    kubectl_on, rollout, rollout_of, shared, wait_for_phase, wait_for_reason, wait_for_status,
 };
 use crds::Phase;
 use e2e::playground::Playground;
@@ -82,7 +82,7 @@ fn rule_26_unreachable_source_holds_only_where_the_workload_is_healthy() {
         // The absent workload may be the source.
         apply(playground, &manifests(&["checkout", "preflight-source"])).await;
         wait_for_phase(playground, "checkout", Phase::Verifying).await;
-        playground.kubectl().ok(&["delete", "csro", "checkout"]).await.unwrap();
+        delete_and_withdraw(playground, "checkout").await;
         kubectl_on(playground, EAST, &["delete", "-n", "shop", "deployment", "preflight-source"]).await;
     });
 }

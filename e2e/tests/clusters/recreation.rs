@@ -5,8 +5,8 @@ use crds::Phase;
 use e2e::playground::Playground;
 
 use crate::common::{
-    EAST, WEST, apply, kubectl_on, member_kubectl, rollout_of, shared, wait_for_output, wait_for_phase,
-    wait_for_reason, wait_for_status,
+    EAST, WEST, apply, delete_and_withdraw, kubectl_on, member_kubectl, rollout_of, shared, wait_for_output,
+    wait_for_phase, wait_for_reason, wait_for_status,
 };
 
 /// Updates both members and then stays in a pause.
@@ -34,7 +34,7 @@ fn rule_51_previous_state_survives_deletion_and_recreation() {
                 format!("forceConflicts: true\n  manifests: [{}]", deployment(name, tag))
             })),
         );
-        playground.kubectl().ok(&["delete", "csro", "--all"]).await.unwrap();
+        delete_and_withdraw(playground, "--all").await;
         for member in [EAST, WEST] {
             kubectl_on(playground, member, &["-n", "shop", "delete", "deploy,cm", "-l", "test=again"]).await;
             let retained = ["-n", "rollout-system", "delete", "cm", "-l", "rollout.example.com/retained-since"];
@@ -83,7 +83,8 @@ async fn rule_18_fix_replaces_a_stuck_stateful_set_pod(playground: &Playground) 
 async fn change_by_hand_in_between_is_kept(playground: &Playground) {
     let name = "again-edited";
     create_deployments(playground, name, "v1").await;
-    run_and_delete(playground, name, &images(name, "v2")).await;
+    run_until_pause(playground, name, &images(name, "v2")).await;
+    delete_and_withdraw(playground, name).await;
     for member in [EAST, WEST] {
         let (workload, image) = (format!("deploy/{name}"), format!("app={}", image("hotfix")));
         kubectl_on(playground, member, &["-n", "shop", "set", "image", &workload, &image]).await;
@@ -154,10 +155,14 @@ async fn rule_30_serving_pods_are_not_rolled_back(
     assert_eq!(wait_for_reason(playground, name, "RollbackIncomplete").await.counts.rolled_back, 0);
 }
 
-/// Updates both members, and deletes the rollout before its run succeeds.
-async fn run_and_delete(playground: &Playground, name: &str, payload: &str) {
+async fn run_until_pause(playground: &Playground, name: &str, payload: &str) {
     apply(playground, &rollout(name, payload, UNFINISHED)).await;
-    wait_for_status(playground, name, "to pause", |status| status.phase == Some(Phase::Verifying)).await;
+    wait_for_phase(playground, name, Phase::Verifying).await;
+}
+
+/// Updates both members, and deletes the rollout before its run succeeds. The next rollout may overtake the withdrawal.
+async fn run_and_delete(playground: &Playground, name: &str, payload: &str) {
+    run_until_pause(playground, name, payload).await;
     playground.kubectl().ok(&["delete", "csro", name]).await.unwrap();
 }
 

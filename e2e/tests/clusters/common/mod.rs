@@ -209,6 +209,18 @@ pub async fn wait_for_none(kubectl: &Kubectl, kind: &str) {
     wait_for_output(kubectl, &["get", kind, "-o", "name"], "").await;
 }
 
+/// Deletes the named rollout, or all with `--all`, and waits until every agent has removed the assignments.
+///
+/// A deletion waits for no member (rule 34). Until the withdrawal arrives, an agent reverts changes to the objects.
+pub async fn delete_and_withdraw(playground: &Playground, name: &str) {
+    playground.kubectl().ok(&["delete", "csro", name, "--timeout=100s"]).await.unwrap();
+    let mut get = vec!["get", "roas", "--ignore-not-found", "-o", "name"];
+    get.extend((name != "--all").then_some(name));
+    for member in playground.member_names() {
+        wait_for_output(&member_kubectl(playground, &member), &get, "").await;
+    }
+}
+
 /// Waits until the status reflects the current generation and satisfies the predicate.
 pub async fn wait_for_status(
     playground: &Playground,
