@@ -24,18 +24,10 @@ pub(super) fn build_conditions(view: &StatusView<'_>) -> Vec<ConditionSummary> {
 
 fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
     match (&view.inputs().desired, &view.waiting) {
-        (DesiredState::Invalid { .. }, Some(waiting)) => condition(
-            "Accepted",
-            Some(false),
-            waiting.reason(),
-            &waiting.message_with_problem(view.name(), view.inputs()),
-        ),
-        (DesiredState::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => condition(
-            "Accepted",
-            Some(true),
-            waiting.reason(),
-            &waiting.message_with_problem(view.name(), view.inputs()),
-        ),
+        (DesiredState::Invalid { .. }, Some(waiting)) => waiting_condition("Accepted", false, waiting, view),
+        (DesiredState::Present { .. }, Some(waiting @ WaitingOn::NoPayload)) => {
+            waiting_condition("Accepted", true, waiting, view)
+        }
         (DesiredState::Present { rollout }, _) => {
             let unmeasured = (!rollout.can_be_measured()).then(|| NO_REQUESTS_MESSAGE.to_owned());
             let hooks = rollout.describe_excluded_hooks(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
@@ -59,12 +51,7 @@ fn mutable_tag_warning(rollout: &Rollout) -> Option<String> {
 
 fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     if let Some(waiting) = &view.waiting {
-        return condition(
-            "Ready",
-            Some(false),
-            waiting.reason(),
-            &waiting.message_with_problem(view.name(), view.inputs()),
-        );
+        return waiting_condition("Ready", false, waiting, view);
     }
     if !view.is_done() {
         return condition("Ready", Some(false), "Deleted", "Assignments withdrawn from all clusters");
@@ -98,13 +85,8 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     }
     let awaiting = view.rollout_view.problems(CampaignKind::Latest, MemberCategory::AwaitingPodDeletion);
     if !awaiting.is_empty() {
-        let waiting = WaitingOn::ManualPodDeletion { members: awaiting };
-        return condition(
-            "Ready",
-            Some(false),
-            waiting.reason(),
-            &waiting.message_with_problem(view.name(), view.inputs()),
-        );
+        let waiting = &WaitingOn::ManualPodDeletion { members: awaiting };
+        return waiting_condition("Ready", false, waiting, view);
     }
     let partial = format::partial_suffix(&view.partial_members());
     let text = format!(
@@ -127,24 +109,14 @@ fn reconciling_condition(view: &StatusView<'_>) -> ConditionSummary {
                     | WaitingOn::Approval { .. }
                     | WaitingOn::Deferred { .. }
             );
-            condition(
-                "Reconciling",
-                Some(!is_idle && !waiting.is_hold()),
-                waiting.reason(),
-                &waiting.message_with_problem(view.name(), view.inputs()),
-            )
+            waiting_condition("Reconciling", !is_idle && !waiting.is_hold(), waiting, view)
         }
     }
 }
 
 fn stalled_condition(view: &StatusView<'_>) -> ConditionSummary {
     match view.waiting.as_ref().filter(|waiting| waiting.is_hold()) {
-        Some(waiting) => condition(
-            "Stalled",
-            Some(true),
-            waiting.reason(),
-            &waiting.message_with_problem(view.name(), view.inputs()),
-        ),
+        Some(waiting) => waiting_condition("Stalled", true, waiting, view),
         None => condition("Stalled", Some(false), "NotStalled", "No intervention needed"),
     }
 }
@@ -263,12 +235,7 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
     }
     // The run is complete, but the current spec may not be, for example because it is invalid or selects more members.
     if let Some(waiting) = &view.waiting {
-        return condition(
-            "Complete",
-            Some(false),
-            waiting.reason(),
-            &waiting.message_with_problem(view.name(), view.inputs()),
-        );
+        return waiting_condition("Complete", false, waiting, view);
     }
     let skipped = format::skipped_suffix(&view.state().skipped_members());
     if run.changed_members {
@@ -287,6 +254,10 @@ fn rolled_back_reason(run: &Run) -> &'static str {
 /// Returns the suffix " (aborted by alice)", or an empty string if the run was not aborted.
 fn aborted_suffix(run: &Run) -> String {
     run.failure.aborted_by.as_ref().map(|user| format!(" (aborted by {user})")).unwrap_or_default()
+}
+
+fn waiting_condition(kind: &'static str, status: bool, waiting: &WaitingOn, view: &StatusView<'_>) -> ConditionSummary {
+    condition(kind, Some(status), waiting.reason(), &waiting.message_with_problem(view.name(), view.inputs()))
 }
 
 fn condition(kind: &'static str, status: Option<bool>, reason: &str, message: &str) -> ConditionSummary {
