@@ -142,14 +142,14 @@ impl Applier {
         };
         let needs_deletion = |reason: &dyn std::fmt::Display| {
             format!(
-                "NeedsPodDeletion: pods of the failed revision may be stuck, and the agent is not allowed to delete pods in '{}' ({reason}); delete them manually, or set {}",
+                "NeedsPodDeletion: pods of an earlier revision may be stuck, and the agent is not allowed to delete pods in '{}' ({reason}); delete them manually, or set {}",
                 target.namespace,
                 self.policy.pod_deletion_value()
             )
         };
         let detail = match self.delete_stuck_pod(assignment, (target, live), images).await {
             Ok(None) => return Ok(assessment),
-            Ok(Some(pod)) => format!("deleted unready pod '{pod}' of the failed revision"),
+            Ok(Some(pod)) => format!("deleted unready pod '{pod}' of an earlier revision"),
             Err(Error::NotAllowed(reason)) => needs_deletion(&reason),
             Err(Error::Cluster(error)) if error.rejection().is_some() && !error.is_not_found() => {
                 needs_deletion(&error)
