@@ -12,7 +12,7 @@ use super::build_assignment;
 use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
-use crate::{MemberSelection, MemberStage};
+use crate::{MemberRecord, MemberSelection, MemberStage};
 
 /// The maximum number of orphaned clusters per run, which adds 4 KiB to its header. One is enough to report a rollback as
 /// incomplete.
@@ -142,7 +142,14 @@ fn forget_member(draft: &mut Draft<'_>, name: &str) {
 
 /// Remembers the cluster of an updated member that is forgotten before the run ends.
 fn record_orphaned_cluster(draft: &mut Draft<'_>, name: &str) {
-    let record = draft.state.members.get(name).filter(|_| draft.state.stage_of(name).is_assigned());
+    let has_earlier_update = |record: &&MemberRecord| {
+        draft.state.is_updated(record) && record.assigned_at != 0 && !record.stage.is_rollback_assigned()
+    };
+    let record = draft
+        .state
+        .members
+        .get(name)
+        .filter(|record| has_earlier_update(record) || draft.state.stage_of(name).is_assigned());
     let Some((record, assignment)) = record.zip(draft.inputs.assignments.get(name)) else { return };
     let (cluster_id, assigned_at) = (assignment.spec.binding.cluster_id.clone(), record.assigned_at);
     if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|run| !run.is_finished())

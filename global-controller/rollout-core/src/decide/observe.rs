@@ -131,6 +131,7 @@ pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
             && let Some(record) = draft.record_mut(&name)
         {
             record.stage = MemberStage::RolledBack { since: inputs.now };
+            record.replaced_previous = false;
             if record.healthy_revision.as_ref() == Some(reverted_revision) {
                 record.healthy_revision = record.previous_healthy_revision.take();
             }
@@ -252,6 +253,7 @@ fn mark_healthy_when_ready(next: &mut MemberRecord, revision: &Revision, ready_m
     if since + ready_millis <= now {
         next.ready_since = None;
         next.stage = MemberStage::Healthy { since: now };
+        next.replaced_previous = true;
         if next.healthy_revision.as_ref() != Some(revision) {
             next.previous_healthy_revision = next.healthy_revision.replace(revision.clone());
         }

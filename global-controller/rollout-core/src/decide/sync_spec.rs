@@ -104,7 +104,10 @@ fn new_campaign(draft: &Draft<'_>, rollout: &Rollout, payload: &Payload, members
     Campaign::new(run, order_canaries_first(&draft.state, rollout, members.to_vec()))
 }
 
-fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, campaign: Campaign) {
+fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: Campaign) {
+    if let Some(unsettled) = draft.state.run().filter(|run| run.number > draft.state.header.settled_run) {
+        campaign.run.orphaned_clusters.clone_from(&unsettled.orphaned_clusters);
+    }
     let (number, revision, is_restoring) = (campaign.run.number, campaign.run.revision.clone(), campaign.run.restoring);
     if let Some(superseded_run) = draft.active_run() {
         let message = format!(

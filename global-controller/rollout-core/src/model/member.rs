@@ -30,6 +30,9 @@ pub struct MemberRecord {
     pub inherited: Option<PreviousStateOrigin>,
     /// Whether anything was applied since `previous` was observed.
     pub updated: UpdateStatus,
+    /// Whether a revision has been healthy on the member since it last ran `previous`, in this run or a superseded one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaced_previous: bool,
     /// The containers whose images were assigned since `previous` was observed. A rollback restores these.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub containers: BTreeSet<String>,
@@ -186,6 +189,7 @@ impl MemberRecord {
     /// Discards the previous state, so that the next observation becomes the rollback target.
     pub(crate) fn forget_previous(&mut self) {
         (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
+        self.replaced_previous = false;
         self.containers.clear();
     }
 

@@ -70,8 +70,8 @@ pub struct Run {
     /// Whether the revision is the previous state of every member that the run inherited (rule 51).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reverts_inherited: bool,
-    /// The clusters whose member was deleted or rebound after the run updated it: the time of the update, by cluster ID.
-    /// A later member for such a cluster runs the revision and has no previous state (rule 53).
+    /// The clusters whose member was deleted or rebound after this run or a superseded one updated it: the time of the
+    /// update, by cluster ID. A later member for such a cluster has no previous state (rule 53).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub orphaned_clusters: BTreeMap<String, Millis>,
 }

@@ -166,10 +166,10 @@ pub(crate) fn proves_rollback(
         ReportOutcome::WorkloadMissing => return record.inherited.is_some() && report.workload.is_none(),
         _ => false,
     };
-    // Once a member was healthy at the rejected revision, every outdated pod runs that revision. An unhealthy previous
+    // Once a member was healthy after an update, every outdated pod runs a rejected revision. An unhealthy previous
     // state may never replace those pods.
-    let runs_rejected_pods = record.healthy_revision.as_ref() == Some(&assignment.spec.revision)
-        && report.workload.as_ref().is_some_and(|workload| workload.outdated_pods);
+    let runs_rejected_pods =
+        record.replaced_previous && report.workload.as_ref().is_some_and(|workload| workload.outdated_pods);
     as_healthy && !runs_rejected_pods && confirms_applied(assignment, report)
 }
 
@@ -192,12 +192,16 @@ pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &'
     };
     let mut names: Vec<_> = state.members.iter().filter(keeps_revision).map(|(name, _)| name).collect();
     if run.is_rolled_back() && !run.orphaned_clusters.is_empty() {
-        // A member with the same ID that was bound before the update is a clone.
         let is_orphan = |(name, member): &(&String, &MemberInfo)| {
-            run.orphaned_clusters.get(&member.binding.cluster_id).is_some_and(|at| *at < member.binding.serial)
-                && state.members.get(*name).is_none_or(|record| record.updated == UpdateStatus::No)
+            let is_unchanged = state.members.get(*name).is_none_or(|record| record.updated == UpdateStatus::No);
+            // A member with the same ID that was bound before the update is a clone. If the new member was updated,
+            // `keeps_revision` has checked its previous state, but not for the revision of a superseded run.
+            let updated_at = run.orphaned_clusters.get(&member.binding.cluster_id);
+            updated_at.is_some_and(|at| *at < member.binding.serial && (is_unchanged || *at < run.started_at))
         };
         names.extend(inputs.members.iter().filter(is_orphan).map(|(name, _)| name));
+        names.sort_unstable();
+        names.dedup();
     }
     names
 }

@@ -79,6 +79,7 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
     record.stage = recover_stage(assignment, now);
     if matches!(record.stage, MemberStage::Healthy { .. }) {
         record.healthy_revision = Some(spec.revision.clone());
+        record.replaced_previous = true;
     }
     let run = state.run();
     if spec.intent == Intent::Rollback

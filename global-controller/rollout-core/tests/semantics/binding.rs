@@ -76,3 +76,30 @@ fn rule_53_cluster_that_is_renamed_after_its_update_is_not_reported_as_rolled_ba
         assert_eq!(sim.message().contains("still runs on cluster m3"), is_renamed, "{}", sim.message());
     }
 }
+
+#[test]
+fn rule_53_renamed_cluster_that_a_superseded_run_updated_is_not_reported_as_rolled_back() {
+    for (is_superseded_first, targets) in [(true, ["m2", "m3"]), (false, ["m2", "m3"]), (true, ["m3", "m2"])] {
+        let mut sim = fleet();
+        sim.settle();
+        sim.advance(1);
+        if is_superseded_first {
+            sim.edit(|spec| spec.image = Some("v3".to_owned()));
+            sim.decide();
+        }
+        sim.delete_member("m1");
+        sim.add_member("m3", "prod");
+        sim.members.get_mut("m3").unwrap().binding = Binding { serial: sim.now + 1, cluster_id: "old".to_owned() };
+        sim.edit(|spec| spec.targets = targets.map(str::to_owned).into());
+        sim.settle();
+        sim.edit(|spec| spec.image = Some("v3".to_owned()));
+        sim.settle();
+        sim.submit_action(crds::ActionKind::Abort);
+        sim.run_to_completion();
+        assert_eq!(
+            (sim.phase(), sim.reason()),
+            (Phase::Failed, "RollbackIncomplete"),
+            "{is_superseded_first} {targets:?}"
+        );
+    }
+}

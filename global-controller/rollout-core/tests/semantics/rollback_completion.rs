@@ -4,7 +4,7 @@ use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::rollback::two_of_three_failed;
-use crate::simulation::images;
+use crate::simulation::{Simulation, images};
 
 #[test]
 fn rule_30_incomplete_rollback_fails_names_the_members_and_keeps_their_previous_states() {
@@ -79,6 +79,25 @@ fn rule_30_member_unhealthy_before_the_run_need_not_be_healthy_after_rollback() 
     sim.send_report("m01", ReportOutcome::Progressing);
     sim.decide();
     assert_eq!(sim.phase(), Phase::RolledBack);
+}
+
+#[test]
+fn rule_30_serving_pods_of_a_superseded_revision_are_not_rolled_back() {
+    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
+    sim.agents.get_mut("m1").unwrap().live_images = Some(images("bad-before"));
+    sim.agents.get_mut("m1").unwrap().healthy = false;
+    sim.settle();
+    assert_eq!(sim.phase(), Phase::Verifying);
+    sim.edit(|spec| spec.image = Some("bad".to_owned()));
+    sim.settle();
+    sim.submit_action(crds::ActionKind::Abort);
+    sim.decide();
+    for (outdated_pods, phase) in [(true, Phase::RollingBack), (false, Phase::RolledBack)] {
+        sim.send_report("m1", ReportOutcome::Progressing);
+        sim.reports.get_mut("m1").unwrap().workload.as_mut().unwrap().outdated_pods = outdated_pods;
+        sim.decide();
+        assert_eq!(sim.phase(), phase);
+    }
 }
 
 #[test]

@@ -91,7 +91,7 @@ impl WaitingOn {
                 payload.revision_with_content()
             ),
             Self::NoKnownGoodState { members, payload, cause } => format!(
-                "Rollout failed: {cause}. Revision {} still runs on {}, where it was already running before the run or before the member was recreated, so there is no earlier state to restore. Set the spec to a working revision.",
+                "Rollout failed: {cause}. Revision {} or a superseded revision still runs on {}, where it was already running before the run or before the member was recreated, so there is no earlier state to restore. Set the spec to a working revision.",
                 payload.revision_with_content(),
                 members.format_clusters()
             ),
