@@ -213,7 +213,7 @@ pub async fn wait_for_none(kubectl: &Kubectl, kind: &str) {
 ///
 /// A deletion waits for no member (rule 34). Until the withdrawal arrives, an agent reverts changes to the objects.
 pub async fn delete_and_withdraw(playground: &Playground, name: &str) {
-    playground.kubectl().ok(&["delete", "csro", name, "--timeout=100s"]).await.unwrap();
+    playground.kubectl().ok(&["delete", "csro", name, "--timeout=60s"]).await.unwrap();
     let mut get = vec!["get", "roas", "--ignore-not-found", "-o", "name"];
     get.extend((name != "--all").then_some(name));
     for member in playground.member_names() {
