@@ -57,6 +57,7 @@ pub use v1alpha1::assignment::{
     RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,
 };
 pub use v1alpha1::canary::{Approval, Canary, Step};
+pub use v1alpha1::duration::{MAX_DURATION_SECONDS, ParseSecondsError, Seconds};
 pub use v1alpha1::int_or_percent::{IntOrPercent, ParsePercentError};
 pub use v1alpha1::member::*;
 pub use v1alpha1::object_ref::ObjectRef;
@@ -69,12 +70,13 @@ pub use v1alpha1::payload::manifest::{AssignedManifests, Manifest, Manifests};
 pub use v1alpha1::payload::overrides::{Override, PatchOp, PatchOperation, PatchTarget};
 pub use v1alpha1::payload::{Content, FullPayload, Payload, Revision};
 pub use v1alpha1::rollout::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, FailureTolerance, Rollback, RollbackMode, RollbackScope,
-    RolloutStrategy, WaveOrder, spec_hash,
+    ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, OnNewRevision, Rollback, RollbackMode,
+    RollbackScope, RolloutStrategy, WaveOrder, spec_hash,
 };
 pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};
 pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirement};
+pub use v1alpha1::stage::{IMPLICIT_STAGE, Stage};
 pub use v1alpha1::status::{
-    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, Verdict,
-    WaitingOn as WaitingOnStatus,
+    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, RollbackStatus, StagePhase,
+    StageStatus, Verdict, WaitingOn as WaitingOnStatus,
 };

@@ -126,7 +126,7 @@ async fn check_pages(browser: &Browser, name: &str) {
         if page == "run" {
             browser.run("document.querySelector('[data-rollout] .card-foot a').click();").await.unwrap();
             browser
-                .wait_until("the run", "return document.querySelector('#run-timeline [data-stage]') !== null;")
+                .wait_until("the run", "return document.querySelector('#run-timeline [data-phase]') !== null;")
                 .await;
         }
         for (width, device) in [(1280, "wide"), (390, "phone")] {

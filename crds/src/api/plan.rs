@@ -89,11 +89,14 @@ pub struct PlannedObject {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlannedStep {
-    /// The step number, starting at 1.
+    /// The name of the stage. Empty for a rollout without stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stage: String,
+    /// The step number within the stage, starting at 1. Step 0 is the stage's `approvalBefore` and updates no member.
     pub number: usize,
-    /// The cumulative percentage of members that run the revision after the step.
+    /// The cumulative percentage of the stage's members that run the revision after the step.
     pub weight: u8,
-    /// The cumulative number of members that run the revision after the step.
+    /// The cumulative number of the stage's members that run the revision after the step.
     pub members: usize,
     /// The members that this step updates, in order.
     pub adds: Vec<String>,
@@ -108,7 +111,7 @@ pub struct PlannedStep {
     /// `Required` if a user must approve the step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
-    /// The duration of the soak in seconds, which follows the pause and the approval. 0 except in the last step.
+    /// The duration of the soak in seconds, which follows the pause and the approval. 0 except in a stage's last step.
     #[serde(default)]
     pub soak_seconds: u32,
     /// The gate that is evaluated during the pause or the soak, whichever is longer. Unset if nothing is measured.
@@ -171,6 +174,10 @@ pub struct BackTest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackTestedGate {
+    /// The name of the stage. Empty for a rollout without stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stage: String,
+
     /// The step number, starting at 1.
     pub step: usize,
     /// The number of members that were queried.

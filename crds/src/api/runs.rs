@@ -25,12 +25,15 @@ pub struct DecisionRecord {
     pub rollout: String,
     /// The run number.
     pub run: i64,
-    /// The step after the decision, starting at 1. It is 0 before the first run.
-    #[serde(default)]
-    pub step: i64,
-    /// The stage within the step after the decision, such as "Pausing". Empty before the first run.
+    /// The name of the stage. Empty for a rollout without stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub stage: String,
+    /// The step after the decision, starting at 1. It is 0 before the first run and during a stage's `approvalBefore`.
+    #[serde(default)]
+    pub step: i64,
+    /// The phase within the step after the decision, such as "Pausing". Empty before the first run.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub phase: String,
     /// The reason that the run is on hold after the decision, such as "GateNoData" or "Paused". Empty while it is
     /// progressing.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -128,6 +131,9 @@ pub struct RunDetails {
 pub struct MeasurementRound {
     /// The evaluation time of the measurements.
     pub at: i64,
+    /// The name of the stage. Empty for a rollout without stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stage: String,
     /// The step, starting at 1.
     pub step: i64,
     /// The measurements by metric name.

@@ -1,4 +1,4 @@
-//! `RolloutAction`: a user's request to approve, abort, retry or resume a run.
+//! `RolloutAction`: a user's request to approve, abort, roll back, expedite, retry or resume a run.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
@@ -19,7 +19,7 @@ use crate::{Revision, Scopes};
     category = "rollouts",
     status = "RolloutActionStatus",
     derive = "PartialEq",
-    doc = "A RolloutAction is a user's request to act on a run of a ClusterScopeRollout: approve a step, abort, retry, resume, or accept a restored hub. The controller processes it once and records the outcome in the status.",
+    doc = "A RolloutAction is a user's request to act on a run of a ClusterScopeRollout: approve a stage or step, abort, roll back, expedite, retry, resume, or accept a restored hub. The controller processes it once and records the outcome in the status.",
     printcolumn(
         name = "Rollout",
         type_ = "string",
@@ -28,6 +28,7 @@ use crate::{Revision, Scopes};
     ),
     printcolumn(name = "Action", type_ = "string", json_path = ".spec.action", description = "Requested action"),
     printcolumn(name = "Run", type_ = "integer", json_path = ".spec.run", description = "Run number"),
+    printcolumn(name = "Stage", type_ = "string", json_path = ".spec.stage", description = "Stage name"),
     printcolumn(
         name = "Step",
         type_ = "integer",
@@ -69,17 +70,24 @@ pub struct RolloutActionSpec {
     /// The rollout that the action applies to.
     pub rollout: ActionTarget,
     /// The rollout's status.run as the user saw it, starting at 1. An action for a different run is rejected, except
-    /// for AcceptHub.
+    /// for Rollback, Expedite and AcceptHub.
     #[schemars(range(min = 1))]
     pub run: i64,
+    /// The rollout's status.stage as the user saw it. Approve applies to this stage only. Empty for a rollout without
+    /// stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 63))]
+    pub stage: String,
     /// The rollout's status.step as the user saw it, including any implicit final step. Approve applies to this step
-    /// only. The other actions apply to the whole run, and the step records how far it had progressed. 1 to 133.
+    /// only. The other actions apply to the whole run, and the step records how far it had progressed. Step 0 is a
+    /// stage's approvalBefore. 0 to 133.
     // 32 steps in the spec, a retained approval for each of the 100 weights, and the implicit final step.
-    #[schemars(range(min = 1, max = 133))]
+    #[schemars(range(min = 0, max = 133))]
     pub step: i32,
     /// The revision (payload hash) that the action applies to. For Approve, Abort and Resume, this is the rollout's
     /// status.revision. For Retry, it is the hash of the rollout's spec.workload; after a run was rolled back or
     /// failed, it can also be status.acceptedRevision, to retry clusters that failed to catch up to that revision.
+    /// For Rollback, it is status.rollback.revision. For Expedite, it is the revision of the spec or of the current run.
     /// AcceptHub accepts any value. An action for a different revision is rejected. 1 to 64 characters.
     #[schemars(schema_with = "revision_schema")]
     pub revision: Revision,
@@ -87,15 +95,16 @@ pub struct RolloutActionSpec {
     /// back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
     /// whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
     /// that is on hold with reason StoreRebuilt. AcceptHub: accepts the current state of the hub, which releases all
-    /// rollouts that are on hold with reason HubRestored.
+    /// rollouts that are on hold with reason HubRestored. Rollback: returns every cluster to its state before a run that
+    /// has succeeded. Expedite: takes a revision past the queue, pauses and soaks.
     pub action: ActionKind,
     /// The namespaces and cluster-scoped kinds that the rollout changes. An action whose scopes differ from the
     /// rollout's is rejected, except for AcceptHub.
     #[serde(default)]
     pub scopes: Scopes,
     /// The name of the requesting user as authenticated by the API server (see "kubectl auth whoami"). Any other name
-    /// is rejected. The user needs RBAC permission for the action's verb (approve, abort, retry or resume) in every
-    /// scope of the rollout, or for accept-hub on the rollout itself. 1 to 512 characters.
+    /// is rejected. The user needs RBAC permission for the action's verb (approve, abort, expedite, retry or resume) in
+    /// every scope of the rollout, or for accept-hub on the rollout itself. Rollback needs abort. 1 to 512 characters.
     #[schemars(length(min = 1, max = 512))]
     pub user: String,
     /// A free-form reason for the action. Required for every action except Approve. At most 1024 characters. Defaults
@@ -124,6 +133,10 @@ pub enum ActionKind {
     Approve,
     /// Ends the run and rolls back every updated cluster. RBAC verb: abort.
     Abort,
+    /// Rolls back a run that has succeeded. RBAC verb: abort.
+    Rollback,
+    /// Takes a revision past the queue, pauses and soaks. RBAC verb: expedite.
+    Expedite,
     /// Retries a failed revision, cluster or deadline. RBAC verb: retry.
     Retry,
     /// Continues a run that is on hold because the controller's store was lost. RBAC verb: resume.
@@ -134,26 +147,30 @@ pub enum ActionKind {
 
 impl ActionKind {
     /// All actions.
-    pub const ALL: [Self; 5] = [Self::Approve, Self::Abort, Self::Retry, Self::Resume, Self::AcceptHub];
+    pub const ALL: [Self; 7] =
+        [Self::Approve, Self::Abort, Self::Rollback, Self::Expedite, Self::Retry, Self::Resume, Self::AcceptHub];
 
     /// Returns the value used in the spec.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Approve => "Approve",
             Self::Abort => "Abort",
+            Self::Rollback => "Rollback",
+            Self::Expedite => "Expedite",
             Self::Retry => "Retry",
             Self::Resume => "Resume",
             Self::AcceptHub => "AcceptHub",
         }
     }
 
-    /// Returns the virtual RBAC verb of the action, which is also the kubectl plugin's subcommand.
+    /// Returns the virtual RBAC verb of the action.
     ///
     /// The user needs the verb in every scope of the rollout, or on the rollout itself for `AcceptHub`.
     pub fn verb(self) -> &'static str {
         match self {
             Self::Approve => "approve",
-            Self::Abort => "abort",
+            Self::Abort | Self::Rollback => "abort",
+            Self::Expedite => "expedite",
             Self::Retry => "retry",
             Self::Resume => "resume",
             Self::AcceptHub => "accept-hub",

@@ -8,6 +8,8 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use super::duration::{Seconds, duration_schema, interval_schema};
+
 /// The metrics that are measured during each pause and the soak, and the conditions that they must meet for the run to
 /// continue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -50,11 +52,11 @@ pub struct Analysis {
     /// Alerts that fail the gate while they are firing. By default, alerts are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alerts: Option<AlertGate>,
-    /// The time between measurements of a metric, in seconds. A final measurement is always taken at the end of the
-    /// pause. 5 to 3600. Defaults to 30.
+    /// The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
+    /// always taken at the end of the pause. 5s to 1h. Defaults to 30s.
     #[serde(default = "default_interval")]
-    #[schemars(range(min = 5, max = 3600))]
-    pub interval: i64,
+    #[schemars(schema_with = "interval_schema")]
+    pub interval: Seconds,
     /// The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
     /// metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
     /// Defaults to 0, so the first failed measurement fails the gate.
@@ -71,11 +73,12 @@ pub struct Analysis {
     /// errors and timeouts always put the run on hold. Defaults to Hold.
     #[serde(default)]
     pub on_no_data: OnNoData,
-    /// How long the run may keep measuring with insufficient data before it is reported as on hold, in seconds from the
-    /// start of the pause. 0 to 2592000 (30 days). Defaults to 0, so the run is on hold as soon as the pause ends.
+    /// How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
+    /// the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+    /// soon as the pause ends.
     #[serde(default)]
-    #[schemars(range(min = 0, max = 2_592_000))]
-    pub max_pause: i64,
+    #[schemars(schema_with = "duration_schema")]
+    pub max_pause: Seconds,
     /// Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
     /// run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
     /// starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
@@ -311,8 +314,8 @@ fn default_silent_seconds() -> i64 {
     300
 }
 
-fn default_interval() -> i64 {
-    30
+fn default_interval() -> Seconds {
+    Seconds(30)
 }
 
 fn default_min_samples() -> i64 {

@@ -4,6 +4,8 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::duration::{Seconds, duration_schema};
+
 /// The canary steps and the final soak.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
@@ -37,11 +39,11 @@ pub struct Step {
     /// up, so it is at least one. 1 to 100.
     #[schemars(range(min = 1, max = 100))]
     pub set_weight: i32,
-    /// The time to wait after all clusters in the step are healthy, in seconds. 0 to 2592000 (30 days). Defaults to 0,
-    /// so the run continues as soon as they are healthy.
+    /// The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
+    /// most 720h. Defaults to 0, so the run continues as soon as they are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 2_592_000))]
-    pub pause: Option<i64>,
+    #[schemars(schema_with = "duration_schema")]
+    pub pause: Option<Seconds>,
     /// Whether the step needs manual approval. Required: after its pause, the step waits until a user approves it with
     /// a RolloutAction (action Approve). By default, the run continues automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -5,10 +5,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::canary::Canary;
+use super::duration::duration_schema;
 use super::payload::{Content, Payload};
 use crate::{
     Analysis, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests, Override,
-    Workload, short_sha256,
+    Seconds, Stage, Workload, short_sha256,
 };
 
 /// The desired state of a rollout: the change, the target clusters and the rollout strategy.
@@ -24,12 +25,15 @@ use crate::{
     derive = "PartialEq",
     doc = "A ClusterScopeRollout delivers one change to a fleet of clusters in steps. It updates a few clusters first and continues only while they stay healthy.",
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must be at most 63 characters").reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.spec.dependsOn) || self.spec.dependsOn.all(one, one.name != self.metadata.name)").message("a rollout cannot depend on itself").reason(Reason::FieldValueInvalid).field_path(".spec.dependsOn"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Current phase of the rollout"),
+    printcolumn(name = "Stage", type_ = "string", json_path = ".status.stage", description = "Name of the current stage"),
     printcolumn(name = "Step", type_ = "string", json_path = ".status.stepSummary", description = "Current step and total number of steps, including any implicit final step"),
     printcolumn(name = "Weight", type_ = "integer", json_path = ".status.weight", description = "Percentage of clusters that the current step may update"),
     printcolumn(name = "Healthy", type_ = "string", json_path = ".status.healthySummary", description = "Clusters that are healthy at the revision, out of all planned clusters"),
     printcolumn(name = "Waiting", type_ = "string", json_path = ".status.waitingOn.reason", description = "Reason that the rollout is waiting"),
     printcolumn(name = "Revision", type_ = "string", json_path = ".status.revision", description = "Hash of the payload", priority = 1),
+    printcolumn(name = "Queued", type_ = "string", json_path = ".status.queuedRevision", description = "Revision that starts after the current run", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.waitingOn.message", description = "Details about why the rollout is waiting", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
@@ -94,6 +98,12 @@ pub struct ClusterScopeRolloutSpec {
     /// the current pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
+    /// The rollouts that must succeed first. A run starts only when each of them has succeeded with the revision that it
+    /// had when this payload was set, or with a later one. A dependency never delays a rollback or a return to the
+    /// accepted revision. At most 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub depends_on: Vec<Dependency>,
     /// How failed clusters are rolled back.
     #[serde(default)]
     pub rollback: Rollback,
@@ -115,6 +125,14 @@ pub struct ClusterScopeRolloutSpec {
     #[serde(default = "default_history_limit", skip_serializing_if = "is_default_history_limit")]
     #[schemars(range(min = 1, max = 100))]
     pub revision_history_limit: i32,
+}
+
+/// A reference to a rollout that must succeed first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Dependency {
+    /// The metadata.name of the ClusterScopeRollout.
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
 }
 
 fn default_enforce() -> bool {
@@ -141,9 +159,25 @@ fn is_default_history_limit(limit: &i32) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.minReadySeconds < self.progressDeadlineSeconds").message("minReadySeconds must be less than progressDeadlineSeconds").reason(Reason::FieldValueInvalid).field_path(".minReadySeconds"))]
+#[x_kube(validation = Rule::new("has(self.canary) != has(self.stages)").message("exactly one of canary and stages is required").reason(Reason::FieldValueInvalid))]
 pub struct RolloutStrategy {
-    /// The canary steps and the final soak.
-    pub canary: Canary,
+    /// The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Canary>,
+    /// The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
+    /// stage that matches it. Selected clusters that match no stage form an implicit last stage named unmatched. A
+    /// failure in any stage rolls back all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
+    /// JSON.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 16), extend("x-kubernetes-list-type" = "atomic"))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))").message("stage names must be unique").reason(Reason::FieldValueInvalid))]
+    pub stages: Vec<Stage>,
+    /// What happens when the payload changes during a run. Supersede: a new run replaces the current one and starts
+    /// from the first stage. Queue: the current run finishes with the strategy and analysis that it had when the payload
+    /// changed, and then the newest payload starts. Use Queue if releases are more frequent than a run is long. A return
+    /// to the accepted revision is never queued. Defaults to Supersede.
+    #[serde(default)]
+    pub on_new_revision: OnNewRevision,
     /// The order in which clusters are updated, and how updates are spread across failure domains such as regions. By
     /// default, the clusters in targetClusters are updated in the listed order, followed by the selected clusters
     /// ordered by name.
@@ -151,13 +185,14 @@ pub struct RolloutStrategy {
     pub order: Option<WaveOrder>,
     /// The maximum number of clusters that can be updating (assigned but not yet healthy) at the same time. The value
     /// is an absolute number of at least 1, or a percentage of the clusters planned up to the current step, rounded up.
-    /// Defaults to "10%".
+    /// With stages, it is the default for each stage. Defaults to "10%".
     #[serde(default = "default_max_concurrency")]
     pub max_concurrency: IntOrPercent,
     /// The maximum number of clusters that can fail without failing the run. A failed cluster is rolled back
     /// individually and immediately. If more clusters fail than this, or no cluster is healthy, every updated cluster
     /// is rolled back. The value is an absolute number, or a percentage of the clusters planned up to the current step,
-    /// rounded down. Defaults to 0, so the first failure rolls back the run.
+    /// rounded down. With stages, it is the default for each stage, and each stage counts its own failures. Defaults to
+    /// 0, so the first failure rolls back the run.
     #[serde(default = "default_max_failures")]
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_failures: IntOrPercent,
@@ -193,6 +228,16 @@ pub struct RolloutStrategy {
     #[serde(default)]
     #[schemars(range(min = 0, max = 86_399))]
     pub min_ready_seconds: i64,
+}
+
+/// What happens when the payload changes during a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum OnNewRevision {
+    /// A new run replaces the current one.
+    #[default]
+    Supersede,
+    /// The current run finishes first.
+    Queue,
 }
 
 /// The order in which selected clusters are updated, and the concurrency limit per failure domain. Clusters in
@@ -258,6 +303,13 @@ pub struct Rollback {
     /// least 1, or a percentage of the updated clusters, rounded up. Defaults to "100%".
     #[serde(default = "default_rollback_concurrency")]
     pub max_concurrency: IntOrPercent,
+    /// How long the analysis continues after a run has succeeded, as seconds or a string such as 90s, 15m or 24h. A
+    /// failed query or a matching alert in that time rolls back every cluster and quarantines the revision. With mode
+    /// Manual, and for the first revision of manifests, the failure is only reported. The window ends early when the next
+    /// run changes a cluster. At most 720h. Defaults to 0, so the analysis ends with the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "duration_schema")]
+    pub window: Option<Seconds>,
 }
 
 /// Whether failed clusters are rolled back automatically.
@@ -286,6 +338,7 @@ impl Default for Rollback {
             mode: RollbackMode::default(),
             scope: RollbackScope::default(),
             max_concurrency: default_rollback_concurrency(),
+            window: None,
         }
     }
 }

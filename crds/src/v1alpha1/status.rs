@@ -26,7 +26,17 @@ pub struct ClusterScopeRolloutStatus {
     /// The number of the current run, starting at 1. A run is one attempt to bring the fleet to a revision.
     #[serde(default)]
     pub run: i64,
-    /// The current step, starting at 1 and including any implicit final step.
+    /// The name of the current stage. Unset for a rollout without stages.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 63))]
+    pub stage: String,
+    /// The stages of the current run, in order. The implicit last stage is listed if it has clusters. Unset for a rollout
+    /// without stages. At most 64, including stages that were removed from the spec during the run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+    pub stages: Vec<StageStatus>,
+    /// The current step of the stage, starting at 1 and including any implicit final step. It is 0 while the stage waits
+    /// for its approvalBefore.
     #[serde(default)]
     pub step: i32,
     /// The current step and the total number of steps for display, such as "2/3".
@@ -36,12 +46,12 @@ pub struct ClusterScopeRolloutStatus {
     /// Required if the current step continues only after a user approves it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
-    /// The weight of each approval that the current run still needs, in ascending order. Editing the steps does not
-    /// remove an entry. At most 132.
+    /// The weight of each approval that the current stage still needs, in ascending order, with 0 for approvalBefore.
+    /// Editing the steps does not remove an entry. At most 133.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 132), extend("x-kubernetes-list-type" = "atomic"))]
+    #[schemars(length(max = 133), extend("x-kubernetes-list-type" = "atomic"))]
     pub pending_approvals: Vec<i32>,
-    /// The percentage of clusters that the current step may update.
+    /// The percentage of the stage's clusters that the current step may update.
     #[serde(default)]
     pub weight: i32,
     /// The number of clusters in each state.
@@ -55,6 +65,17 @@ pub struct ClusterScopeRolloutStatus {
     /// The revision (payload hash) of the current run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
+    /// The revision of the spec, while it waits for the current run to finish (onNewRevision: Queue).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queued_revision: Option<Revision>,
+    /// The user who expedited the current run, followed by the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub expedited_by: Option<String>,
+    /// The successful run that kubectl clusterrollout rollback would roll back. Unset once the next run has changed a
+    /// cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackStatus>,
     /// The revision of the last successful run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_revision: Option<Revision>,
@@ -83,6 +104,75 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub clusters: Vec<ClusterStatus>,
+}
+
+/// The progress of one stage in the current run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct StageStatus {
+    /// The name of the stage.
+    #[schemars(length(max = 63))]
+    pub name: String,
+    /// How far the run has come in the stage: Pending, Progressing, Succeeded, Skipped or Failed. A rollback does not
+    /// change the phase of the stages that had succeeded.
+    pub phase: StagePhase,
+    /// The number of clusters in the stage.
+    #[serde(default)]
+    pub total: i32,
+    /// The number of the stage's clusters that are healthy at the revision.
+    #[serde(default)]
+    pub healthy: i32,
+    /// The number of the stage's clusters that failed in this run.
+    #[serde(default)]
+    pub failed: i32,
+    /// The weight of each approval that the stage still needs, in ascending order, with 0 for approvalBefore.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 133), extend("x-kubernetes-list-type" = "atomic"))]
+    pub pending_approvals: Vec<i32>,
+}
+
+/// How far a run has come in a stage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum StagePhase {
+    /// The run has not reached the stage.
+    #[default]
+    Pending,
+    /// The stage is the current one. It may be waiting for its approvalBefore.
+    Progressing,
+    /// The stage has completed its steps, approvals and soak.
+    Succeeded,
+    /// The stage had no clusters when the run reached it.
+    Skipped,
+    /// The run failed, was aborted or was reverted in the stage.
+    Failed,
+}
+
+impl StagePhase {
+    /// Returns the value used in the status.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "Pending",
+            Self::Progressing => "Progressing",
+            Self::Succeeded => "Succeeded",
+            Self::Skipped => "Skipped",
+            Self::Failed => "Failed",
+        }
+    }
+}
+
+/// A successful run that can still be rolled back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackStatus {
+    /// The revision that a rollback removes and quarantines.
+    pub revision: Revision,
+    /// The revision that is accepted again after a rollback. Unset after the first successful run, whose rollback
+    /// restores the state from before the rollout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_revision: Option<Revision>,
+    /// The time until which the analysis continues (rollback.window). Unset if the window is not open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window_ends_at: Option<Time>,
 }
 
 /// A high-level summary of where a rollout is in its lifecycle.

@@ -111,7 +111,7 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
         browser.page.goto(&format!("{url}#run={uid}/2")).await.unwrap();
         let is_rendered = "return document.getElementById('run').dataset.outcome === 'RolledBack'
             && document.querySelectorAll('figure[data-metric=\"success-rate\"] canvas').length > 0
-            && document.querySelector('#run-timeline [data-stage=RollingBack]') !== null
+            && document.querySelector('#run-timeline [data-phase=RollingBack]') !== null
             && document.querySelector('#run-events [data-reason=RollbackStarted]') !== null;";
         browser.wait_until("the run", is_rendered).await;
         browser.run("document.querySelectorAll('details').forEach((details) => (details.open = true));").await.unwrap();

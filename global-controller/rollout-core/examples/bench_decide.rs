@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
     Claims, Command, Decider, DesiredState, GateSettings, HubInfo, InputChanges, Inputs, Map, MemberInfo, Reachability,
-    ReceivedAlerts, Recovery, RolloutState, Samples, Stage, lint, validate,
+    ReceivedAlerts, Recovery, RolloutState, RunPhase, Samples, lint, validate,
 };
 
 const SPEC: &str = r#"{
@@ -87,10 +87,10 @@ impl Fleet {
     fn decide(&mut self) -> bool {
         self.inputs.now += 1;
         let changes = InputChanges::Reports(std::mem::take(&mut self.reported));
-        let phase = match self.state.run().map(|run| &run.stage) {
+        let phase = match self.state.run().map(|run| &run.phase) {
             None => 0,
-            Some(Stage::Updating) => 1,
-            Some(Stage::RollingBack) => 2,
+            Some(RunPhase::Updating) => 1,
+            Some(RunPhase::RollingBack) => 2,
             Some(_) => 3,
         };
         let started = Instant::now();
@@ -129,7 +129,7 @@ impl Fleet {
             self.send_report(member);
             while self.decide() {}
         }
-        assert_eq!(self.state.run().map(|run| &run.stage), Some(&Stage::RolledBack));
+        assert_eq!(self.state.run().map(|run| &run.phase), Some(&RunPhase::RolledBack));
         assert!(self.durations[2].len() >= self.inputs.members.len() / 2, "the entire wave was rolled back");
         assert_eq!(lint(&self.state, &self.inputs), [""; 0]);
         let report = median(self.durations[1].clone());

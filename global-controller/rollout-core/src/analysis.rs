@@ -22,7 +22,7 @@ pub(crate) mod warnings;
 use crds::GateMode;
 
 use crate::model::claims::targets;
-use crate::{Address, Clock, Gate, GateId, GateSettings, Millis, Rollout, RolloutState, Run, Stage};
+use crate::{Address, Clock, Gate, GateId, GateSettings, Millis, Rollout, RolloutState, Run, RunPhase};
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
@@ -55,12 +55,14 @@ impl<'a> ActiveGate<'a> {
     /// Returns the gate of the current pause or soak, or `None` between pauses and for runs without a gate.
     pub fn of(run: &'a Run) -> Option<Self> {
         let gate = run.gating.gate.as_ref()?;
-        let ends_at = match run.stage {
-            Stage::Pausing(Clock::Running { ends_at }) | Stage::Soaking(Clock::Running { ends_at }) => Some(ends_at),
-            Stage::Pausing(Clock::Stopped { .. }) | Stage::Soaking(Clock::Stopped { .. }) => None,
+        let ends_at = match run.phase {
+            RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at }) => {
+                Some(ends_at)
+            }
+            RunPhase::Pausing(Clock::Stopped { .. }) | RunPhase::Soaking(Clock::Stopped { .. }) => None,
             // Measuring continues, because an approval applies only while the gate passes. A step without a pause has
             // no gate.
-            Stage::AwaitingApproval if run.pause_seconds() > 0 => Some(run.gating.ended_at),
+            RunPhase::AwaitingApproval if run.pause_seconds() > 0 => Some(run.gating.ended_at),
             _ => return None,
         };
         let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };

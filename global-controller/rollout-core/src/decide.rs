@@ -61,7 +61,7 @@ use crds::IfMissing;
 use crate::model::campaign::CampaignKind;
 use crate::recovery::is_store_behind;
 use crate::{
-    Command, Decision, DesiredState, Inputs, MemberSelection, MemberStage, Millis, Rollout, RolloutState,
+    Command, Decision, DesiredState, Inputs, MemberPhase, MemberSelection, Millis, Rollout, RolloutState,
     select_members,
 };
 use draft::{Carryover, Draft};
@@ -321,10 +321,10 @@ fn advance_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]
 /// Adds members to the catch-up that the accepted run skipped and that now have the workload.
 fn add_skipped_members_to_catch_up(draft: &mut Draft<'_>) {
     let Some(campaign) = &draft.state.catch_up else { return };
-    let is_skipped = |name: &&String| campaign.stage_of(&draft.state.members, name) == MemberStage::Skipped;
+    let is_skipped = |name: &&String| campaign.phase_of(&draft.state.members, name) == MemberPhase::Skipped;
     for name in campaign.members.iter().filter(is_skipped).cloned().collect::<Vec<_>>() {
         if draft.reserve_member(&name) {
-            draft.update_record(CampaignKind::CatchUp, &name, |record| record.stage = MemberStage::Planned);
+            draft.update_record(CampaignKind::CatchUp, &name, |record| record.phase = MemberPhase::Planned);
         }
     }
 }

@@ -14,8 +14,8 @@ use crate::common::format;
 use crate::model::claims::targets_of;
 use crate::progress::tally::{MemberCategory, Tally};
 use crate::{
-    Campaign, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberRecord, MemberStage, RolloutState, Run, Stage,
-    Target, UpdateStatus, Weight, detect_hub_restore, is_recovering,
+    Campaign, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, RolloutState, Run,
+    RunPhase, Target, UpdateStatus, Weight, detect_hub_restore, is_recovering,
 };
 
 /// Returns a description of every invariant that the state violates.
@@ -95,13 +95,13 @@ pub fn lint_approvals(before: &RolloutState, state: &RolloutState, inputs: &Inpu
     violations
 }
 
-/// Returns whether both states are at the same point of the rollout: the same runs, steps, stages, waves, plan and
+/// Returns whether both states are at the same point of the rollout: the same runs, steps, phases, waves, plan and
 /// hold.
 fn is_same_position(before: &RolloutState, state: &RolloutState) -> bool {
     let position = |state: &RolloutState| {
         let campaigns = [&state.latest, &state.catch_up].into_iter().flatten();
         let positions = campaigns
-            .map(|campaign| (campaign.run.number, campaign.run.step, campaign.wave_end, campaign.run.stage.clone()));
+            .map(|campaign| (campaign.run.number, campaign.run.step, campaign.wave_end, campaign.run.phase.clone()));
         let header = &state.header;
         (positions.collect::<Vec<_>>(), header.hold, header.deleting, header.settled_run, header.quarantine.len())
     };
@@ -120,10 +120,10 @@ fn lint_plans(state: &RolloutState, violations: &mut Vec<String>) {
         });
     }
     for name in state.latest.iter().flat_map(Campaign::unstarted_members) {
-        let stage = state.stage_of(name);
+        let phase = state.phase_of(name);
         let is_unassigned =
-            matches!(stage, MemberStage::Planned | MemberStage::Withdrawing) || stage.is_rollback_assigned();
-        require(is_unassigned, violations, || format!("{name} is {stage:?}, but its wave has not started"));
+            matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing) || phase.is_rollback_assigned();
+        require(is_unassigned, violations, || format!("{name} is {phase:?}, but its wave has not started"));
     }
 }
 
@@ -137,7 +137,7 @@ fn lint_plan(campaign: &Campaign, violations: &mut Vec<String>) {
 }
 
 fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
-    let stage = &run.stage;
+    let phase = &run.phase;
     require(run.step <= run.strategy.steps.len(), violations, || {
         format!("step {} is out of range for {} steps", run.step, run.strategy.steps.len())
     });
@@ -147,21 +147,24 @@ fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
     require(run.is_finished() == run.finished_at.is_some(), violations, || {
         "a run must have a finish time if and only if it is finished".to_owned()
     });
-    let is_valid_stage = match stage {
-        Stage::Updating | Stage::Finishing | Stage::Halted | Stage::RollingBack | Stage::RolledBack | Stage::Failed => {
-            true
-        }
-        Stage::Pausing(_) | Stage::AwaitingApproval => !run.is_past_steps(),
-        Stage::Soaking(_) | Stage::Succeeded => run.is_past_steps(),
+    let is_valid_phase = match phase {
+        RunPhase::Updating
+        | RunPhase::Finishing
+        | RunPhase::Halted
+        | RunPhase::RollingBack
+        | RunPhase::RolledBack
+        | RunPhase::Failed => true,
+        RunPhase::Pausing(_) | RunPhase::AwaitingApproval => !run.is_past_steps(),
+        RunPhase::Soaking(_) | RunPhase::Succeeded => run.is_past_steps(),
     };
-    require(is_valid_stage, violations, || {
-        format!("stage {stage:?} is invalid in step {} of {}", run.step, run.strategy.steps.len())
+    require(is_valid_phase, violations, || {
+        format!("phase {phase:?} is invalid in step {} of {}", run.step, run.strategy.steps.len())
     });
     let weights: Vec<Weight> = run.strategy.steps.iter().map(|step| step.weight).collect();
     require(weights.is_sorted(), violations, || "step weights decrease".to_owned());
-    // A deletion withdraws assignments in any stage of the run.
+    // A deletion withdraws assignments in any phase of the run.
     let is_wave_complete =
-        matches!(stage, Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_) | Stage::Succeeded);
+        matches!(phase, RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_) | RunPhase::Succeeded);
     if is_wave_complete && !state.header.deleting {
         lint_left_behind(state, run, violations);
     }
@@ -170,9 +173,9 @@ fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
         "a revision must be quarantined if and only if its run failed and is not being retried".to_owned()
     });
     require(
-        !run.retry || run.awaits_rerun() || run.stage == Stage::Succeeded || run.is_progressing(),
+        !run.retry || run.awaits_rerun() || run.phase == RunPhase::Succeeded || run.is_progressing(),
         violations,
-        || format!("retry requested for a run that is {stage:?}"),
+        || format!("retry requested for a run that is {phase:?}"),
     );
     let on_hold = state.header.hold.is_some();
     require(
@@ -180,7 +183,7 @@ fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
         violations,
         || format!("the run is progressing with {} failures, {} allowed", run.failures, run.limits.failures),
     );
-    if *stage == Stage::Succeeded {
+    if *phase == RunPhase::Succeeded {
         require(state.header.accepted_revision.as_ref() == Some(&run.revision), violations, || {
             "the run succeeded, but its revision is not accepted".to_owned()
         });
@@ -190,16 +193,16 @@ fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
 /// Checks how many members a step left behind. The limit is `maxUnreachable`, plus cordoned members, plus members that
 /// are catching up after the run.
 fn lint_left_behind(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
-    let is_done = |stage: MemberStage| {
-        matches!(stage, MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. }) || stage.is_rollback_assigned()
+    let is_done = |phase: MemberPhase| {
+        matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }) || phase.is_rollback_assigned()
     };
     let members_left_behind: Vec<&String> =
-        state.started_members().iter().filter(|name| !is_done(state.stage_of(name))).collect();
+        state.started_members().iter().filter(|name| !is_done(state.phase_of(name))).collect();
     let allowed = run.limits.unreachable_peak + run.caught_up + run.cordoned_peak;
     require(members_left_behind.len() <= allowed, violations, || {
-        let stages: Vec<String> =
-            members_left_behind.iter().map(|name| format!("{name} is {:?}", state.stage_of(name))).collect();
-        format!("{} after the wave was healthy, {allowed} allowed", format::list(&stages))
+        let phases: Vec<String> =
+            members_left_behind.iter().map(|name| format!("{name} is {:?}", state.phase_of(name))).collect();
+        format!("{} after the wave was healthy, {allowed} allowed", format::list(&phases))
     });
 }
 
@@ -311,8 +314,8 @@ fn lint_members<'a>(
         require(record.run <= run.number, violations, || {
             format!("{name} refers to run {}, but the latest run is {}", record.run, run.number)
         });
-        let assigned = record.run == run.number && record.stage.is_assigned();
-        let has_assignment = assigned || record.stage.is_rollback_assigned();
+        let assigned = record.run == run.number && record.phase.is_assigned();
+        let has_assignment = assigned || record.phase.is_rollback_assigned();
         if has_assignment {
             require(record.previous.is_some(), violations, || {
                 format!("{name} was updated without a recorded previous state")
@@ -321,13 +324,13 @@ fn lint_members<'a>(
                 format!("{name} was assigned Apply or Rollback, but is not marked as updated")
             });
         }
-        let in_transition = matches!(record.stage, MemberStage::Applying { .. }) || record.stage.has_pending_rollback();
+        let in_transition = matches!(record.phase, MemberPhase::Applying { .. }) || record.phase.has_pending_rollback();
         let repairs_drift = record.policy.on_drift == OnDrift::Repair;
         require(record.run != run.number || !in_transition || repairs_drift, violations, || {
-            format!("{name} is {:?}, but drift repair is off", record.stage)
+            format!("{name} is {:?}, but drift repair is off", record.phase)
         });
         require(!(assigned && run.is_finished() && run.is_rolled_back()), violations, || {
-            format!("{name} is {:?} after the rollback", record.stage)
+            format!("{name} is {:?} after the rollback", record.phase)
         });
         let assignment = inputs.assignments.get(name).filter(|assignment| {
             let spec = &assignment.spec;
@@ -358,8 +361,8 @@ fn lint_header(state: &RolloutState, may_be_gone: bool, violations: &mut Vec<Str
         "finalizer released without a deletion".to_owned()
     });
     // A rollback left over from a run is carried out first.
-    let is_released = |stage: MemberStage| stage == MemberStage::Withdrawing || stage.is_rollback_assigned();
-    let all_withdrawn = state.members.values().all(|record| is_released(record.stage));
+    let is_released = |phase: MemberPhase| phase == MemberPhase::Withdrawing || phase.is_rollback_assigned();
+    let all_withdrawn = state.members.values().all(|record| is_released(record.phase));
     require(!header.finalizer_released || all_withdrawn, violations, || {
         "finalizer released before all members were withdrawn".to_owned()
     });

@@ -23,7 +23,7 @@ use crate::planning::approvals::Position;
 use crate::planning::catch_up::catch_up_after_failure;
 use crate::planning::waves::{current_weight, raise_limits, wave_end};
 use crate::{
-    Campaign, Header, Hold, Inputs, MemberRecord, MemberStage, Payload, Recovery, Rollout, RolloutState, Run, Stage,
+    Campaign, Header, Hold, Inputs, MemberPhase, MemberRecord, Payload, Recovery, Rollout, RolloutState, Run, RunPhase,
     Step, Strategy, Weight, select_members,
 };
 
@@ -127,7 +127,7 @@ fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
 /// Only a revert rolls back a revision that is not quarantined. A run of the accepted revision at full weight and
 /// without a pending approval is taken as restoring, so that an abort or a failure cannot quarantine that revision.
 fn recover_revert(header: &Header, run: &mut Run, status: &ClusterScopeRolloutStatus) {
-    run.failure.reverted = run.stage == Stage::RollingBack && !header.quarantine.contains(&run.revision);
+    run.failure.reverted = run.phase == RunPhase::RollingBack && !header.quarantine.contains(&run.revision);
     let is_last_wave = status.run == run.number
         && status.weight == i32::from(Weight::FULL.percent())
         && status.pending_approvals.is_empty();
@@ -141,7 +141,7 @@ fn record_outcome(header: &mut Header, run: &Run) {
     if run.is_failed_or_aborted() && !run.failure.reverted && !header.quarantine.contains(&run.revision) {
         header.quarantine.push(run.revision.clone());
     }
-    if matches!(run.stage, Stage::Succeeded | Stage::RolledBack) {
+    if matches!(run.phase, RunPhase::Succeeded | RunPhase::RolledBack) {
         header.settled_run = run.number;
     }
 }
@@ -191,13 +191,13 @@ impl RecoverySources<'_> {
             (Some((number, revision)), status_revision)
                 if number > stored_run_number && (number > status.run || status_revision.is_none()) =>
             {
-                let stage = self.recover_stage(&revision, &state.header, None);
-                Some((number, self.recover_run((number, &revision), stage, 0, state.run())))
+                let phase = self.recover_phase(&revision, &state.header, None);
+                Some((number, self.recover_run((number, &revision), phase, 0, state.run())))
             }
             (_, Some(revision)) if status.run > 0 && status.run >= stored_run_number => {
-                let stage = self.recover_stage(revision, &state.header, status.phase);
+                let phase = self.recover_phase(revision, &state.header, status.phase);
                 let step = usize::try_from(status.step - 1).unwrap_or(0);
-                Some((status.run, self.recover_run((status.run, revision), stage, step, state.run())))
+                Some((status.run, self.recover_run((status.run, revision), phase, step, state.run())))
             }
             // Only the run number is known. The store must not fall behind it.
             (_, None) if status.run > stored_run_number => Some((status.run, None)),
@@ -205,29 +205,29 @@ impl RecoverySources<'_> {
         }
     }
 
-    fn recover_stage(&self, revision: &Revision, header: &Header, phase: Option<Phase>) -> Stage {
+    fn recover_phase(&self, revision: &Revision, header: &Header, published: Option<Phase>) -> RunPhase {
         let is_quarantined = header.quarantine.contains(revision);
         let member_scope = self.rollout.is_some_and(|rollout| rollout.failures.scope == RollbackScope::Member);
         let is_halted =
             self.recovery.status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "MaxFailuresExceeded");
-        match phase {
+        match published {
             Some(Phase::Succeeded) if !is_quarantined && header.accepted_revision.as_ref() == Some(revision) => {
-                Stage::Succeeded
+                RunPhase::Succeeded
             }
-            Some(Phase::RolledBack) => Stage::RolledBack,
-            Some(Phase::Failed) if is_halted => Stage::Halted,
-            Some(Phase::Failed) => Stage::Failed,
-            Some(Phase::RollingBack) => Stage::RollingBack,
-            _ if is_quarantined && member_scope => Stage::Finishing,
-            _ if is_quarantined => Stage::RollingBack,
-            _ => Stage::Updating,
+            Some(Phase::RolledBack) => RunPhase::RolledBack,
+            Some(Phase::Failed) if is_halted => RunPhase::Halted,
+            Some(Phase::Failed) => RunPhase::Failed,
+            Some(Phase::RollingBack) => RunPhase::RollingBack,
+            _ if is_quarantined && member_scope => RunPhase::Finishing,
+            _ if is_quarantined => RunPhase::RollingBack,
+            _ => RunPhase::Updating,
         }
     }
 
     fn recover_run(
         &self,
         (number, revision): (i64, &Revision),
-        stage: Stage,
+        phase: RunPhase,
         step: usize,
         stored: Option<&Run>,
     ) -> Option<Run> {
@@ -235,13 +235,13 @@ impl RecoverySources<'_> {
         let (rollout, status) = (self.rollout, &self.recovery.status);
         let status_matches = status.run == number;
         let strategy = rollout.map(Strategy::of).unwrap_or_default();
-        let step = if stage == Stage::Succeeded { strategy.steps.len() } else { step.min(strategy.steps.len()) };
+        let step = if phase == RunPhase::Succeeded { strategy.steps.len() } else { step.min(strategy.steps.len()) };
         let time =
             |time: &Option<_>| time.as_ref().filter(|_| status_matches).map_or(self.inputs.now, millis_from_time);
         let new = Run::new(number, Payload { revision: revision.clone(), content }, time(&status.started_at));
         let mut run = Run {
             step,
-            stage,
+            phase,
             strategy,
             failures: if status_matches { usize::try_from(status.counts.failed).unwrap_or(0) } else { 0 },
             changed_members: true,
@@ -330,7 +330,7 @@ impl RecoverySources<'_> {
         let assignments = self.recovery.assignments.iter();
         let assigned: BTreeSet<&String> =
             assignments.filter(|(_, assignment)| belongs_to_run(assignment, &run)).map(|(name, _)| name).collect();
-        let succeeded = run.stage == Stage::Succeeded;
+        let succeeded = run.phase == RunPhase::Succeeded;
         let is_started = |name: &String| assigned.contains(name) || (succeeded && !self.inputs.has_uploaded(name));
         let (mut members, rest): (Vec<String>, Vec<String>) = members.into_iter().partition(is_started);
         let wave_end = members.len();
@@ -400,9 +400,9 @@ pub(crate) fn add_to_catch_up(
     let Some(record) = state.members.get(name) else { return };
     let number = catch_up.run.number;
     let is_in_catch_up = catch_up.members.iter().any(|member| member == name);
-    let is_started = match record.stage {
-        MemberStage::Applying { .. } => true,
-        stage if stage.is_rollback_assigned() => {
+    let is_started = match record.phase {
+        MemberPhase::Applying { .. } => true,
+        phase if phase.is_rollback_assigned() => {
             is_in_catch_up || previous_record.is_none_or(|previous_record| previous_record.failed_in != number)
         }
         _ => is_in_catch_up,

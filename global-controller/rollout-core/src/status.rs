@@ -21,8 +21,8 @@ use crate::progress::rollback::members_without_known_good;
 use crate::status::view::RolloutView;
 use crate::status::waiting::{catch_up_hold, select};
 use crate::{
-    Campaign, DesiredState, FailureCause, Inputs, MemberProblem, MemberStage, QueryEvidence, RolloutState, Run, Stage,
-    WaitingOn, select_members,
+    Campaign, DesiredState, FailureCause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run,
+    RunPhase, WaitingOn, select_members,
 };
 
 /// The status and conditions to publish to the hub.
@@ -66,10 +66,10 @@ struct StatusView<'a> {
     catch_up_hold: Option<WaitingOn>,
 }
 
-/// Returns the reachable members that report drift, in any stage. Members that are rolling back are excluded because
+/// Returns the reachable members that report drift, in any phase. Members that are rolling back are excluded because
 /// they are listed as rolling back.
 fn drifted_members(state: &RolloutState, inputs: &Inputs) -> Vec<MemberProblem> {
-    let settled = state.members.iter().filter(|(_, record)| !record.stage.has_pending_rollback());
+    let settled = state.members.iter().filter(|(_, record)| !record.phase.has_pending_rollback());
     let reachable = settled.filter(|(name, _)| inputs.is_reachable(name));
     let reports = reachable.filter_map(|(name, _)| Some((name, inputs.report(name)?.1)));
     reports.filter(|(_, report)| report.is_drifted()).map(|(name, report)| member_problem(name, Some(report))).collect()
@@ -150,17 +150,19 @@ impl StatusView<'_> {
         let Some(waiting) = &self.waiting else {
             return if self.is_done() { Phase::Succeeded } else { Phase::Pending };
         };
-        let stage = self.current_run().map(|run| &run.stage);
-        match (waiting, stage) {
+        let phase = self.current_run().map(|run| &run.phase);
+        match (waiting, phase) {
             (_, None) | (WaitingOn::NoPayload | WaitingOn::NoMembersSelected, _) => Phase::Pending,
-            (_, Some(Stage::RolledBack)) => Phase::RolledBack,
-            (_, Some(Stage::Failed | Stage::Halted)) => Phase::Failed,
+            (_, Some(RunPhase::RolledBack)) => Phase::RolledBack,
+            (_, Some(RunPhase::Failed | RunPhase::Halted)) => Phase::Failed,
             // The run has finished but is waiting for a catch-up, or for members to acknowledge a deletion.
-            (_, Some(Stage::Succeeded)) if !self.current_run().is_some_and(|run| run.restoring) => Phase::Succeeded,
+            (_, Some(RunPhase::Succeeded)) if !self.current_run().is_some_and(|run| run.restoring) => Phase::Succeeded,
             (WaitingOn::Paused { .. }, _) => Phase::Paused,
             (waiting, _) if waiting.is_hold() || matches!(waiting, WaitingOn::Approval { .. }) => Phase::Holding,
-            (_, Some(Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_))) => Phase::Verifying,
-            (_, Some(Stage::Updating | Stage::Finishing | Stage::RollingBack | Stage::Succeeded)) => Phase::Progressing,
+            (_, Some(RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_))) => Phase::Verifying,
+            (_, Some(RunPhase::Updating | RunPhase::Finishing | RunPhase::RollingBack | RunPhase::Succeeded)) => {
+                Phase::Progressing
+            }
         }
     }
 
@@ -177,7 +179,8 @@ impl StatusView<'_> {
 
     /// Returns whether the desired revision was rolled out successfully.
     fn is_done(&self) -> bool {
-        self.inputs().desired.rollout().is_some() && self.current_run().is_some_and(|run| run.stage == Stage::Succeeded)
+        self.inputs().desired.rollout().is_some()
+            && self.current_run().is_some_and(|run| run.phase == RunPhase::Succeeded)
     }
 
     fn counts(&self) -> Counts {
@@ -188,23 +191,23 @@ impl StatusView<'_> {
         };
         let is_unreachable = |name: &&String| inputs.is_unreachable(name);
         // Include members beyond the started waves: those that a superseded run updated also roll back.
-        let stages: Vec<MemberStage> = planned.iter().map(|name| state.stage_of(name)).collect();
-        let count_stages =
-            |matches_stage: fn(MemberStage) -> bool| stages.iter().filter(|stage| matches_stage(**stage)).count();
-        let (assigned, updating) = (count_stages(MemberStage::is_assigned), count_stages(MemberStage::is_updating));
+        let phases: Vec<MemberPhase> = planned.iter().map(|name| state.phase_of(name)).collect();
+        let count_phases =
+            |matches_phase: fn(MemberPhase) -> bool| phases.iter().filter(|phase| matches_phase(**phase)).count();
+        let (assigned, updating) = (count_phases(MemberPhase::is_assigned), count_phases(MemberPhase::is_updating));
         let (failed_members, rolling_back) =
-            (count_stages(MemberStage::is_rollback_assigned), count_stages(MemberStage::has_pending_rollback));
+            (count_phases(MemberPhase::is_rollback_assigned), count_phases(MemberPhase::has_pending_rollback));
         // A member that still runs the rejected revision has not rolled back.
         let unchanged: BTreeSet<&String> = members_without_known_good(state, inputs).into_iter().collect();
         let is_stuck =
-            |name: &&String| unchanged.contains(name) && matches!(state.stage_of(name), MemberStage::RolledBack { .. });
+            |name: &&String| unchanged.contains(name) && matches!(state.phase_of(name), MemberPhase::RolledBack { .. });
         let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
-        let deferred_assigned = deferred.iter().filter(|name| state.stage_of(name).is_assigned()).count();
+        let deferred_assigned = deferred.iter().filter(|name| state.phase_of(name).is_assigned()).count();
         let failures = state.run().map_or(0, |run| run.failures);
         // Such a member was healthy on a cluster that its name no longer leads to.
         let is_displaced = |name: &&String| {
-            inputs.mismatch(name).is_some() && matches!(state.stage_of(name), MemberStage::Healthy { .. })
+            inputs.mismatch(name).is_some() && matches!(state.phase_of(name), MemberPhase::Healthy { .. })
         };
         let displaced = planned.iter().filter(is_displaced).count();
         Counts {
@@ -230,10 +233,10 @@ impl StatusView<'_> {
     fn deferred_members(&self) -> Vec<&String> {
         let (state, inputs) = (self.state(), self.inputs());
         let deferred = |name: &&String| {
-            let stage = state.stage_of(name);
-            (inputs.is_unreachable(name) || inputs.is_blocked_by_cordon(name, stage))
-                && !matches!(stage, MemberStage::Healthy { .. })
-                && !stage.is_rollback_assigned()
+            let phase = state.phase_of(name);
+            (inputs.is_unreachable(name) || inputs.is_blocked_by_cordon(name, phase))
+                && !matches!(phase, MemberPhase::Healthy { .. })
+                && !phase.is_rollback_assigned()
         };
         let is_active = state.run().is_some_and(Run::evaluates_members);
         state.started_members().iter().filter(|_| is_active).filter(deferred).collect()

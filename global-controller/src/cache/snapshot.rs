@@ -11,7 +11,7 @@ use std::time::Duration;
 use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
     Claims, DesiredState, HubInfo, HubMember, HubRestore, Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability,
-    ReceivedAlerts, Recovery, RolloutState, Stage, Summary, find_action_mismatch, is_recovering, select_members,
+    ReceivedAlerts, Recovery, RolloutState, RunPhase, Summary, find_action_mismatch, is_recovering, select_members,
     summarize, targets_of,
 };
 use tokio::time::Instant;
@@ -245,7 +245,7 @@ fn postpone_for_validation(since: Instant, state: &RolloutState, inputs: &Inputs
         return Some(Instant::now() + MAX_VALIDATION_WAIT);
     };
     let has_abort = inputs.actions.iter().any(|action| action.spec.action == ActionKind::Abort);
-    let wait = if run.stage == Stage::RollingBack { ROLLBACK_VALIDATION_WAIT } else { MAX_VALIDATION_WAIT };
+    let wait = if run.phase == RunPhase::RollingBack { ROLLBACK_VALIDATION_WAIT } else { MAX_VALIDATION_WAIT };
     upcoming(since + wait).filter(|_| !has_abort)
 }
 

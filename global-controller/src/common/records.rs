@@ -282,7 +282,7 @@ pub(crate) fn decision_record(decision: &Decision, at: Millis, (replica_id, term
         rollout: header.name.clone(),
         run: header.runs_started,
         step: run.and_then(|run| i64::try_from(run.step_number()).ok()).unwrap_or_default(),
-        stage: run.map(|run| run.stage.as_str().to_owned()).unwrap_or_default(),
+        phase: run.map(|run| run.phase.as_str().to_owned()).unwrap_or_default(),
         hold_reason: paused.or_else(|| header.held_for.clone()).unwrap_or_default(),
         commands: format_commands(decision),
         events: recorded_events(decision),

@@ -3,7 +3,7 @@
 use crds::{
     ClusterScopeRollout, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus, WorkloadObservation,
 };
-use rollout_core::{Run, Stage};
+use rollout_core::{Run, RunPhase};
 use serde_json::json;
 
 use super::*;
@@ -45,8 +45,8 @@ fn report(assignment: &RolloutAssignment, previous: Option<&RolloutAssignmentSta
     Report::new(spec, status)
 }
 
-/// Reports on every assignment until the given run reaches `stage`.
-async fn simulate_agents_until(replica: &TestReplica, run: i64, stage: &Stage) {
+/// Reports on every assignment until the given run reaches `phase`.
+async fn simulate_agents_until(replica: &TestReplica, run: i64, phase: &RunPhase) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let (assigned, reported, latest) = {
@@ -54,11 +54,11 @@ async fn simulate_agents_until(replica: &TestReplica, run: i64, stage: &Stage) {
             let latest = mirror.rollout("u").and_then(|stored| stored.state.run().cloned());
             (mirror.assignments_by_rollout("u"), mirror.reports_by_rollout("u"), latest)
         };
-        let is_expected = |latest: &Run| latest.number == run && latest.stage == *stage;
+        let is_expected = |latest: &Run| latest.number == run && latest.phase == *phase;
         if latest.as_ref().is_some_and(is_expected) {
             return;
         }
-        assert!(Instant::now() < deadline, "run {run} did not reach {stage:?}: {latest:?}");
+        assert!(Instant::now() < deadline, "run {run} did not reach {phase:?}: {latest:?}");
         for (member, assignment) in assigned.iter() {
             if reported.get(member).is_none_or(|previous| previous.fence != assignment.spec.fence) {
                 let operation =
@@ -90,9 +90,9 @@ async fn fleet_rolls_out_in_waves_and_rolls_back_bad_revision() {
         let mut changes = context.caches.bus.subscribe();
         Driver::new(&context, iteration_test::unavailable_hub(), fence, 1).run(&mut changes).await;
     });
-    simulate_agents_until(&replica, 1, &Stage::Succeeded).await;
+    simulate_agents_until(&replica, 1, &RunPhase::Succeeded).await;
     replica.caches.hub.update(|hub| hub.populate(vec![rollout(2, "bad", &members)], &members));
-    simulate_agents_until(&replica, 2, &Stage::RolledBack).await;
+    simulate_agents_until(&replica, 2, &RunPhase::RolledBack).await;
     let images = |member: &String| {
         replica.caches.mirror.read().reports_by_rollout("u")[member].workload.as_ref().unwrap().images["app"].clone()
     };

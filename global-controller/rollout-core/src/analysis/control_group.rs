@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::ActiveGate;
 use crate::gate::comparison::{Group, GroupMember};
-use crate::{Campaign, Inputs, MemberStage, Millis, RolloutState};
+use crate::{Campaign, Inputs, MemberPhase, Millis, RolloutState};
 
 /// The maximum number of members per group, taken from either side of the wave boundary in plan order. More members
 /// would make each measurement more expensive but barely speed up the test.
@@ -17,7 +17,7 @@ pub(crate) const MAX_COMPARED: usize = 32;
 /// may still run its revision.
 pub(super) fn control_group_candidates(state: &RolloutState) -> impl Iterator<Item = &String> {
     let is_unchanged = |name: &&String| !state.members.get(*name).is_some_and(|record| state.is_updated(record));
-    let is_unreached = |name: &&String| matches!(state.stage_of(name), MemberStage::Planned | MemberStage::Observing);
+    let is_unreached = |name: &&String| matches!(state.phase_of(name), MemberPhase::Planned | MemberPhase::Observing);
     let not_started = state.latest.as_ref().map_or(&[] as &[String], Campaign::unstarted_members);
     not_started.iter().filter(is_unreached).filter(is_unchanged)
 }

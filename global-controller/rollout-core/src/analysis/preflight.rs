@@ -12,7 +12,7 @@ use crate::model::decision::MAX_MEMBERS_PER_DECISION;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally};
 use crate::{
-    Condition, Gate, GateId, Inputs, MemberStage, Metric, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey,
+    Condition, Gate, GateId, Inputs, MemberPhase, Metric, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey,
     Template,
 };
 
@@ -62,7 +62,7 @@ pub(crate) struct Preflight<'a> {
 /// Returns whether the latest run has a gate and members that wait for the revision.
 pub(super) fn has_candidates(state: &RolloutState) -> bool {
     state.run().is_some_and(|run| run.is_progressing() && run.gating.gate.is_some())
-        && state.started_members().iter().rev().any(|name| state.stage_of(name) == MemberStage::Observing)
+        && state.started_members().iter().rev().any(|name| state.phase_of(name) == MemberPhase::Observing)
 }
 
 impl<'a> Preflight<'a> {
@@ -151,7 +151,7 @@ impl<'a> Preflight<'a> {
 
     /// Returns whether the member's workload is running and healthy, or `None` before the member has reported.
     fn is_serving(&self, member: &str) -> Option<bool> {
-        let (_, report) = current_report(self.run, member, MemberStage::Observing, self.inputs)?;
+        let (_, report) = current_report(self.run, member, MemberPhase::Observing, self.inputs)?;
         Some(report.workload.as_ref()?.is_serving(&self.run.payload))
     }
 

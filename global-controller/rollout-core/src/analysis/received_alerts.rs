@@ -89,7 +89,7 @@ pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) ->
     let assignment_times: BTreeMap<&str, Millis> = state
         .started_members()
         .iter()
-        .filter(|name| state.stage_of(name).is_assigned())
+        .filter(|name| state.phase_of(name).is_assigned())
         .filter_map(|name| Some((name.as_str(), state.members.get(name)?.assigned_at)))
         .collect();
     let (mut descriptions, mut members) = (Vec::new(), BTreeSet::new());

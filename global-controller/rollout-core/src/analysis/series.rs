@@ -6,7 +6,7 @@ use crds::Payload;
 
 use super::{ActiveGate, control_group};
 use crate::common::format;
-use crate::{Inputs, MemberStage, Metric, Millis, RolloutState, Rule, Run, Sample, SampleKey};
+use crate::{Inputs, MemberPhase, Metric, Millis, RolloutState, Rule, Run, Sample, SampleKey};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 300;
@@ -62,8 +62,8 @@ impl<'a> ActiveGate<'a> {
     /// degradation ended, whichever is later.
     pub fn measurable_members<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Millis> {
         let is_idle = |name: &String| state.members.get(name).is_some_and(|record| record.idle);
-        let healthy_since = |name: &'s String| match state.stage_of(name) {
-            MemberStage::Healthy { since } if inputs.is_reachable(name) && !is_idle(name) => {
+        let healthy_since = |name: &'s String| match state.phase_of(name) {
+            MemberPhase::Healthy { since } if inputs.is_reachable(name) && !is_idle(name) => {
                 Some((name.as_str(), since.max(self.run.gating.degraded_until)))
             }
             _ => None,

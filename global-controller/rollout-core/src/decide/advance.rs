@@ -16,12 +16,12 @@ use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::planning::waves::{concurrency_limit, current_weight, raise_limits, wave_end};
 use crate::progress::tally::{MemberCategory, Tally};
-use crate::{Clock, MemberSelection, Rollout, Run, Stage};
+use crate::{Clock, MemberSelection, Rollout, Run, RunPhase};
 
-/// Advances the run as far as the evidence allows. Each iteration ends a stage, so the number of steps bounds the loop.
+/// Advances the run as far as the evidence allows. Each iteration ends a phase, so the number of steps bounds the loop.
 pub(super) fn advance_run(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
     let was_active = draft.active_run().is_some();
-    while may_proceed(draft, rollout) && try_end_stage(draft) {}
+    while may_proceed(draft, rollout) && try_end_phase(draft) {}
     if was_active && draft.active_run().is_none() && has_late_joiners(draft, selection) {
         // The members that joined late must catch up. That starts in the next decision.
         draft.has_more = true;
@@ -42,11 +42,11 @@ fn may_proceed(draft: &Draft<'_>, rollout: &Rollout) -> bool {
     !is_blocked && draft.active_run().is_some_and(|run| Some(&run.revision) == desired_revision)
 }
 
-/// Ends the current stage if possible, and returns whether it did.
+/// Ends the current phase if possible, and returns whether it did.
 ///
 /// Every member must be healthy, except for failed members within the budget that are no longer rolling back,
 /// unreachable members within their own budget, and cordoned members.
-fn try_end_stage(draft: &mut Draft<'_>) -> bool {
+fn try_end_phase(draft: &mut Draft<'_>) -> bool {
     let started = draft.state.started_members().len();
     let Some(tally) = draft.tally(CampaignKind::Latest) else { return false };
     let (healthy_count, unreachable, cordoned) =
@@ -59,15 +59,18 @@ fn try_end_stage(draft: &mut Draft<'_>) -> bool {
     let Some(run) = draft.active_run_mut().filter(|run| unreachable <= run.limits.unreachable) else { return false };
     let is_timer_only = settings.mode_without_gate(run) == GateMode::TimerOnly;
     run.cordoned_peak = run.cordoned_peak.max(cordoned);
-    let (is_last_step, pause_seconds, stage) = (run.is_past_steps(), run.pause_seconds(), run.stage.clone());
+    let (is_last_step, pause_seconds, phase) = (run.is_past_steps(), run.pause_seconds(), run.phase.clone());
     let gate = GateEvaluation::of(&draft.state, draft.inputs);
     if gate.as_ref().is_some_and(|gate| gate.failure().is_some()) {
         return false;
     }
-    match stage {
-        Stage::Updating if pause_seconds > 0 => timer::start_timer(draft, is_last_step, pause_seconds, healthy_count),
-        Stage::Updating => end_pause(draft, is_last_step, healthy_count),
-        Stage::Pausing(clock) | Stage::Soaking(clock) if timer::is_expired(clock, draft.inputs.now) => match gate {
+    match phase {
+        RunPhase::Updating if pause_seconds > 0 => {
+            timer::start_timer(draft, is_last_step, pause_seconds, healthy_count)
+        }
+        RunPhase::Updating => end_pause(draft, is_last_step, healthy_count),
+        RunPhase::Pausing(clock) | RunPhase::Soaking(clock) if timer::is_expired(clock, draft.inputs.now) => match gate
+        {
             Some(gate) if gate.passes() => {
                 draft.emit_event(EventKind::Normal, "GatePassed", &format!("Gate passed: {}", gate.text));
                 if let Some(run) = draft.active_run_mut() {
@@ -78,7 +81,7 @@ fn try_end_stage(draft: &mut Draft<'_>) -> bool {
             None if is_timer_only => end_pause(draft, is_last_step, healthy_count),
             _ => return false,
         },
-        Stage::AwaitingApproval if gate.is_none_or(|gate| gate.passes()) && is_approved(draft) => {
+        RunPhase::AwaitingApproval if gate.is_none_or(|gate| gate.passes()) && is_approved(draft) => {
             finish_step(draft, is_last_step, healthy_count);
         }
         _ => return false,
@@ -93,7 +96,7 @@ fn end_pause(draft: &mut Draft<'_>, is_last_step: bool, healthy_count: usize) {
         return;
     }
     if let Some(run) = draft.active_run_mut()
-        && let Stage::Pausing(Clock::Running { ends_at }) = run.stage
+        && let RunPhase::Pausing(Clock::Running { ends_at }) = run.phase
     {
         run.gating.ended_at = ends_at;
     }
@@ -111,7 +114,7 @@ fn finish_step(draft: &mut Draft<'_>, is_last_step: bool, healthy_count: usize) 
     }
     if let Some(run) = draft.active_run_mut() {
         run.step += 1;
-        run.stage = Stage::Updating;
+        run.phase = RunPhase::Updating;
     }
     start_step(draft);
 }
@@ -162,7 +165,7 @@ fn mark_succeeded(draft: &mut Draft<'_>, healthy_count: usize) {
     let deferred = format::deferred_suffix((&unreachable, &cordoned));
     let partial = format::partial_suffix(&latest.partial_members(records));
     let Some(run) = draft.active_run_mut() else { return };
-    run.stage = Stage::Succeeded;
+    run.phase = RunPhase::Succeeded;
     run.finished_at = Some(now);
     let (number, revision, changed_any_member) =
         (run.number, run.revision.clone(), run.changed_members || run.failures > 0);

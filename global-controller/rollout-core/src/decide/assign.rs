@@ -18,7 +18,7 @@ use crate::model::decision::MAX_MEMBERS_PER_DECISION;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, earlier_rollback_deadline};
 use crate::recovery::belongs_to_run;
-use crate::{AssignmentPolicy, MemberRecord, MemberStage, Rollout, Run, Stage, UpdateStatus};
+use crate::{AssignmentPolicy, MemberPhase, MemberRecord, Rollout, Run, RunPhase, UpdateStatus};
 
 /// Writes assignments for the members in started waves.
 ///
@@ -75,8 +75,8 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
     while let Some((position, name)) = &draft.tally(kind).and_then(|tally| tally.next_to_observe(next_position)) {
         next_position = position + 1;
         let record = draft.state.members.get(name);
-        let stage = record.map_or(MemberStage::Planned, |record| run.stage_of(record));
-        if !matches!(stage, MemberStage::Planned | MemberStage::Withdrawing) {
+        let phase = record.map_or(MemberPhase::Planned, |record| run.phase_of(record));
+        if !matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing) {
             continue;
         }
         let is_unchanged = record.is_none_or(|record| {
@@ -108,15 +108,15 @@ fn has_earlier_rollback(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
 fn start_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
     let has_failed_in_run = draft.state.members.get(name).is_some_and(|record| record.failed_in == run.number);
     if has_failed_in_run {
-        let stage = if draft.inputs.is_unreachable(name) {
-            MemberStage::Deferred
+        let phase = if draft.inputs.is_unreachable(name) {
+            MemberPhase::Deferred
         } else {
-            MemberStage::RollingBack { since: draft.inputs.now }
+            MemberPhase::RollingBack { since: draft.inputs.now }
         };
-        build_assignment::roll_back(draft, kind, run, name, stage);
+        build_assignment::roll_back(draft, kind, run, name, phase);
     } else if has_observe_assignment(draft, run, name) {
         // The member was skipped for lacking the workload and now has it. Its report is already available.
-        draft.update_record(kind, name, |record| record.stage = MemberStage::Observing);
+        draft.update_record(kind, name, |record| record.phase = MemberPhase::Observing);
         draft.has_more = true;
     } else {
         build_assignment::observe(draft, kind, run, name);
@@ -144,7 +144,7 @@ fn assign_apply(
         if domains.as_ref().is_some_and(|domains| !domains.has_capacity(draft, name)) {
             continue;
         }
-        let reported = current_report(run, name, MemberStage::Observing, draft.inputs);
+        let reported = current_report(run, name, MemberPhase::Observing, draft.inputs);
         let Some(observed) = reported.and_then(|(_, report)| report.workload.as_ref()) else { continue };
         if !draft.reserve_member(name) {
             return;
@@ -172,8 +172,8 @@ pub(super) fn sync_policies(draft: &mut Draft<'_>, kind: CampaignKind) {
         if kind == CampaignKind::Latest { std::mem::take(&mut draft.outdated_policy_members) } else { BTreeSet::new() };
     let name_if_outdated =
         |(name, record): (&String, &MemberRecord)| changed_policy(draft, &run, name, record).map(|_| name.clone());
-    // A new run stage can change the policy of every member.
-    if draft.has_stage_changed() {
+    // A new run phase can change the policy of every member.
+    if draft.has_phase_changed() {
         outdated_policy_members.extend(draft.state.members.iter().filter_map(name_if_outdated));
     } else {
         outdated_policy_members.extend(draft.dirty_records().filter_map(name_if_outdated));
@@ -207,19 +207,19 @@ fn desired_policy(
     record: &MemberRecord,
 ) -> Option<(Intent, AssignmentPolicy)> {
     let in_run = record.run == run.number;
-    match record.stage {
+    match record.phase {
         // It is unknown which assignment an unreachable member has received, so its policy is left unchanged until it
         // is reachable again.
-        MemberStage::Applying { .. } if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
+        MemberPhase::Applying { .. } if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
             Some((Intent::Apply, run.apply_policy()))
         }
-        MemberStage::Observing if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
+        MemberPhase::Observing if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
             Some((Intent::Observe, run.observe_policy()))
         }
-        MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. } => {
+        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => {
             Some((Intent::Apply, converged_policy(record, drift_policy(run, in_run)?)))
         }
-        MemberStage::RolledBack { .. } => {
+        MemberPhase::RolledBack { .. } => {
             Some((Intent::Rollback, converged_policy(record, drift_policy(run, in_run)?)))
         }
         // Drift is always repaired while a member is in transition.
@@ -238,10 +238,10 @@ fn has_assignment(draft: &Draft<'_>, name: &str, record: &MemberRecord, intent: 
 /// Members that the run has not reached keep the policy of their last assignment, so that the run observes what they
 /// run at that point (rule 13). After a failed run, drift is not repaired on any member.
 fn drift_policy(run: &Run, in_run: bool) -> Option<OnDrift> {
-    match run.stage {
-        Stage::RolledBack | Stage::Failed | Stage::Halted => Some(OnDrift::Report),
+    match run.phase {
+        RunPhase::RolledBack | RunPhase::Failed | RunPhase::Halted => Some(OnDrift::Report),
         _ if !in_run => None,
-        Stage::Succeeded => Some(run.strategy.on_drift),
+        RunPhase::Succeeded => Some(run.strategy.on_drift),
         _ => Some(OnDrift::Repair),
     }
 }

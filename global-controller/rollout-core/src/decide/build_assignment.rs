@@ -13,7 +13,7 @@ use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, MemberStage, Outage, Reachability, Run, UpdateStatus};
+use crate::{AssignmentPolicy, MemberPhase, Outage, Reachability, Run, UpdateStatus};
 
 /// Assigns `Observe`. The state that the agent reports is recorded as the member's previous state (its rollback
 /// target), unless a change was already applied.
@@ -22,7 +22,7 @@ pub(super) fn observe(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name
     let accepted_hash = accepted_hash(draft, name);
     draft.update_record(kind, name, |record| {
         record.accepted_hash = accepted_hash;
-        record.stage = MemberStage::Observing;
+        record.phase = MemberPhase::Observing;
         record.policy = policy;
         if record.updated == UpdateStatus::Maybe {
             record.updated = UpdateStatus::Yes;
@@ -39,7 +39,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: 
     let since = draft.inputs.now;
     let policy = run.apply_policy();
     draft.update_record(kind, name, |record| {
-        record.stage = MemberStage::Applying { since };
+        record.phase = MemberPhase::Applying { since };
         record.assigned_at = since;
         record.policy = policy;
         record.outage = Outage::None;
@@ -60,10 +60,10 @@ pub(super) fn apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: 
 
 /// Assigns a rollback to the member's previous state, regardless of what it runs now. An unreachable member receives
 /// the assignment when it reconnects.
-pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str, stage: MemberStage) {
+pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str, phase: MemberPhase) {
     let is_reachability_unknown = draft.inputs.reachability(name) == Reachability::Unknown;
     draft.update_record(kind, name, |record| {
-        record.stage = stage;
+        record.phase = phase;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
         record.awaits_pod_deletion = false;
@@ -93,7 +93,7 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
     record.policy = policy;
     if record.awaits_pod_deletion {
         // Until the member reports on the new assignment, it is unknown whether it still needs manual pod deletion.
-        record.stage = record.stage.restarted_at(now);
+        record.phase = record.phase.restarted_at(now);
     }
     let mut spec = RolloutAssignmentSpec { fence: Fence::default(), ..current.clone() };
     policy.write_to(&mut spec);
@@ -113,7 +113,7 @@ pub(super) fn has_run_content(draft: &Draft<'_>, run: &Run, name: &str) -> bool 
 /// Returns the content hash with which a member was last healthy at an accepted revision.
 fn accepted_hash(draft: &Draft<'_>, name: &str) -> Option<String> {
     let record = draft.state.members.get(name)?;
-    let has_converged = matches!(record.stage, MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. });
+    let has_converged = matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
     let accepted = draft.state.header.accepted_revision.as_ref();
     let current = draft.inputs.assignments.get(name).map(|assignment| &assignment.spec);
     let current = current.filter(|spec| has_converged && Some(&spec.revision) == accepted);

@@ -13,7 +13,7 @@ use crate::analysis::missing_source;
 use crate::model::claims::{claim_of, targets, targets_of};
 use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
-use crate::{MemberSelection, MemberStage, Rollout, RolloutState, Stage, Target, WaitingOn, catch_up_targets};
+use crate::{MemberPhase, MemberSelection, Rollout, RolloutState, RunPhase, Target, WaitingOn, catch_up_targets};
 
 /// The maximum number of claims taken in a decision that also writes assignments. If more are missing, they are taken
 /// first in separate decisions, so that assignments never compete with claims for transaction capacity.
@@ -138,14 +138,14 @@ pub(super) fn holds_claim_on_dropped_object(draft: &Draft<'_>, rollout: &Rollout
 /// Returns the objects of the accepted and the desired revision. Returns `None` while a run is in progress or after a
 /// rollback, because members may roll back to objects of any earlier revision.
 fn needed_targets(state: &RolloutState, rollout: &Rollout) -> Option<BTreeSet<Target>> {
-    let run = state.run().filter(|run| run.stage == Stage::Succeeded)?;
+    let run = state.run().filter(|run| run.phase == RunPhase::Succeeded)?;
     Some(targets_of(&run.payload).into_iter().chain(targets(rollout)).collect())
 }
 
 /// Returns whether a member has no objects of an earlier revision: it is healthy at the latest revision and cannot roll
 /// back, or it never had an assignment.
 fn has_converged(state: &RolloutState, member: &str) -> bool {
-    let is_healthy = matches!(state.stage_of(member), MemberStage::Healthy { .. });
+    let is_healthy = matches!(state.phase_of(member), MemberPhase::Healthy { .. });
     state.members.get(member).is_none_or(|record| is_healthy && !state.is_updated(record))
 }
 
@@ -165,7 +165,7 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
     let is_withdrawn = |name: &String| {
         let is_committed =
             draft.inputs.assignments.get(name).is_some_and(|assignment| assignment.spec.intent == Intent::Withdraw);
-        draft.state.stage_of(name) == MemberStage::Withdrawing && is_committed
+        draft.state.phase_of(name) == MemberPhase::Withdrawing && is_committed
     };
     let retained_members: BTreeSet<String> =
         draft.state.members.keys().filter(|name| !is_withdrawn(name)).cloned().collect();

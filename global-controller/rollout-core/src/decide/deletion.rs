@@ -7,7 +7,7 @@ use crds::{Intent, RolloutAssignment};
 
 use super::draft::Draft;
 use super::{claims, inherit, membership, observe, rollback};
-use crate::MemberStage;
+use crate::MemberPhase;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
@@ -43,10 +43,10 @@ fn withdraw_all(draft: &mut Draft<'_>) {
             draft.has_more = true;
         } else {
             membership::withdraw_member(draft, &name, is_retained);
-            // The stage `Withdrawing` no longer shows that the member had settled.
+            // The phase `Withdrawing` no longer shows that the member had settled.
             let is_withdrawn = !is_retained && draft.changed_members.contains(&name);
             if let Some(record) =
-                draft.record_mut(&name).filter(|record| is_withdrawn && record.stage == MemberStage::Withdrawing)
+                draft.record_mut(&name).filter(|record| is_withdrawn && record.phase == MemberPhase::Withdrawing)
             {
                 record.forget_previous();
             }
@@ -71,11 +71,11 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
     let (inputs, now) = (draft.inputs, draft.inputs.now);
     let is_left_over_from_run = record.run != run.number || run.is_failed_or_aborted();
-    let since = match record.stage {
+    let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
-        MemberStage::Deferred => now,
-        MemberStage::RollingBack { .. } if !inputs.is_reachable(name) => now,
-        MemberStage::RollingBack { since } => since.max(inputs.leading_since),
+        MemberPhase::Deferred => now,
+        MemberPhase::RollingBack { .. } if !inputs.is_reachable(name) => now,
+        MemberPhase::RollingBack { since } => since.max(inputs.leading_since),
         _ => return false,
     };
     let is_rollback = |assignment: &RolloutAssignment| assignment.spec.intent == Intent::Rollback;
@@ -88,7 +88,7 @@ fn deletion_message(draft: &Draft<'_>) -> String {
     if draft.state.rolling_back_run().is_some() {
         return format!("Rollout deleted while run {} is rolling back. The rollback finishes first.", run.number);
     }
-    let assigned = draft.state.members.keys().filter(|name| draft.state.stage_of(name).is_assigned()).count();
+    let assigned = draft.state.members.keys().filter(|name| draft.state.phase_of(name).is_assigned()).count();
     format!(
         "Rollout deleted in run {}: revision {} was assigned to {assigned} of {}. Assignments are withdrawn, and workloads are left unchanged.",
         run.number,

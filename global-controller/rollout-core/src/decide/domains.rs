@@ -38,7 +38,7 @@ impl DomainLimits {
             let domain = domains.domain(draft, name);
             let count = domains.counts.entry(domain).or_default();
             count.planned += 1;
-            count.updating += usize::from(campaign.stage_of(&draft.state.members, name).is_updating());
+            count.updating += usize::from(campaign.phase_of(&draft.state.members, name).is_updating());
         }
         Some(domains)
     }

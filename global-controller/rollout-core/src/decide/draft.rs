@@ -14,7 +14,7 @@ use crate::model::decision::{Command, Event, EventKind, MAX_MEMBERS_PER_DECISION
 use crate::progress::rollback::RollbackProgress;
 use crate::progress::tally::Tally;
 use crate::status::view::CachedTallies;
-use crate::{Campaign, Inputs, MemberRecord, RolloutState, Run, Stage, Target};
+use crate::{Campaign, Inputs, MemberRecord, RolloutState, Run, RunPhase, Target};
 
 /// The transaction operations that one member needs: its record and its assignment, plus its report when the member is
 /// forgotten.
@@ -52,8 +52,8 @@ pub(super) struct Draft<'a> {
     pub unprocessed_report_positions: BTreeSet<usize>,
     /// The members of the latest run whose assignments must still be reissued with a new policy.
     pub outdated_policy_members: BTreeSet<String>,
-    /// The `(number, stage)` of the latest run at the start of the decision.
-    initial_stage: Option<(i64, Discriminant<Stage>)>,
+    /// The `(number, phase)` of the latest run at the start of the decision.
+    initial_phase: Option<(i64, Discriminant<RunPhase>)>,
 }
 
 /// The cached tallies and unfinished work that a decision passes to the next one, so that the next one can be
@@ -105,7 +105,7 @@ impl<'a> Draft<'a> {
             members_to_recheck: BTreeSet::new(),
             unprocessed_report_positions: BTreeSet::new(),
             outdated_policy_members: BTreeSet::new(),
-            initial_stage: run_stage(state),
+            initial_phase: run_phase(state),
         }
     }
 
@@ -142,14 +142,14 @@ impl<'a> Draft<'a> {
         draft
     }
 
-    /// Returns whether the latest run changed stage in this decision.
-    pub fn has_stage_changed(&self) -> bool {
-        run_stage(&self.state) != self.initial_stage
+    /// Returns whether the latest run changed phase in this decision.
+    pub fn has_phase_changed(&self) -> bool {
+        run_phase(&self.state) != self.initial_phase
     }
 
     /// Returns whether the latest run finished in this decision.
     pub fn has_run_just_ended(&self) -> bool {
-        self.has_stage_changed() && self.state.run().is_some_and(Run::is_finished)
+        self.has_phase_changed() && self.state.run().is_some_and(Run::is_finished)
     }
 
     /// Returns the records of the members whose inputs may have changed. In a full decision, these are all records.
@@ -291,9 +291,9 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Returns the number and stage of the latest run, ignoring the stage's timer.
-fn run_stage(state: &RolloutState) -> Option<(i64, Discriminant<Stage>)> {
-    state.run().map(|run| (run.number, std::mem::discriminant(&run.stage)))
+/// Returns the number and phase of the latest run, ignoring the phase's timer.
+fn run_phase(state: &RolloutState) -> Option<(i64, Discriminant<RunPhase>)> {
+    state.run().map(|run| (run.number, std::mem::discriminant(&run.phase)))
 }
 
 impl TallyCaches {

@@ -15,7 +15,7 @@ use crate::model::decision::EventKind;
 use crate::model::state;
 use crate::progress::reports::{current_report, member_problem};
 use crate::progress::tally::{MemberCategory, describe_unhealthy};
-use crate::{FailureCause, MemberProblem, MemberStage, Run, Stage};
+use crate::{FailureCause, MemberPhase, MemberProblem, Run, RunPhase};
 
 /// The maximum length of the stored cause of the first member failure.
 const MAX_CAUSE_CHARS: usize = 360;
@@ -32,7 +32,7 @@ fn handle_member_failures(draft: &mut Draft<'_>, kind: CampaignKind) {
     // Failed members roll back only in automatic mode. The exception is a run that has already failed and is finishing,
     // which continues even if the mode was changed to manual.
     let rolls_back_automatically =
-        |run: &&Run| run.strategy.failure_rules.mode == RollbackMode::Automatic || run.stage == Stage::Finishing;
+        |run: &&Run| run.strategy.failure_rules.mode == RollbackMode::Automatic || run.phase == RunPhase::Finishing;
     let Some(run) = draft.run(kind).filter(|run| run.evaluates_members()).filter(rolls_back_automatically).cloned()
     else {
         return;
@@ -67,8 +67,8 @@ fn handle_member_failures(draft: &mut Draft<'_>, kind: CampaignKind) {
 
 /// Returns a member with its agent's report on its assignment in the run.
 fn reported_problem(draft: &Draft<'_>, run: &Run, name: &str) -> MemberProblem {
-    let stage = draft.state.members.get(name).map_or(MemberStage::Planned, |record| run.stage_of(record));
-    member_problem(name, current_report(run, name, stage, draft.inputs).map(|(_, report)| report))
+    let phase = draft.state.members.get(name).map_or(MemberPhase::Planned, |record| run.phase_of(record));
+    member_problem(name, current_report(run, name, phase, draft.inputs).map(|(_, report)| report))
 }
 
 fn fail_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, problem: &MemberProblem, failure_text: &str) {
@@ -82,7 +82,7 @@ fn fail_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, problem: &M
     );
     draft.emit_event(EventKind::Warning, "FailedMember", &message);
     let since = draft.inputs.now;
-    build_assignment::roll_back(draft, kind, run, &problem.name, MemberStage::RollingBack { since });
+    build_assignment::roll_back(draft, kind, run, &problem.name, MemberPhase::RollingBack { since });
     draft.update_record(kind, &problem.name, |record| record.failed_in = run.number);
     if let Some(run) = draft.run_mut(kind) {
         run.failures += 1;
@@ -151,10 +151,10 @@ fn handle_gate_failure(draft: &mut Draft<'_>) {
     }
 }
 
-/// Stops the run's progress by moving it to `stage` and quarantining its revision.
-pub(super) fn stop_and_quarantine(draft: &mut Draft<'_>, stage: Stage) {
+/// Stops the run's progress by moving it to `phase` and quarantining its revision.
+pub(super) fn stop_and_quarantine(draft: &mut Draft<'_>, phase: RunPhase) {
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
-    run.stage = stage;
+    run.phase = phase;
     run.retry = false;
     let revision = run.revision.clone();
     let quarantine = &mut draft.state.header.quarantine;
@@ -170,13 +170,15 @@ fn fail_run(draft: &mut Draft<'_>, reason: &'static str, cause: &str) {
     let Some(run) = draft.active_run_mut() else { return };
     run.failure.message = format::truncate_middle(cause, format::MAX_MESSAGE_CHARS / 2);
     let (number, revision, scope) = (run.number, run.revision.clone(), run.strategy.failure_rules.scope);
-    let (stage, reason, effect) = match scope {
-        RollbackScope::Fleet => (Stage::RollingBack, "RollbackStarted", "All updated clusters are being rolled back"),
+    let (phase, reason, effect) = match scope {
+        RollbackScope::Fleet => {
+            (RunPhase::RollingBack, "RollbackStarted", "All updated clusters are being rolled back")
+        }
         RollbackScope::Member => {
-            (Stage::Finishing, reason, "Updates in progress finish, and failed clusters roll back")
+            (RunPhase::Finishing, reason, "Updates in progress finish, and failed clusters roll back")
         }
     };
-    stop_and_quarantine(draft, stage);
+    stop_and_quarantine(draft, phase);
     let short_revision = revision.short();
     let message = format!("Run {number} failed: {cause}. {effect}. Revision {short_revision} is quarantined.");
     draft.emit_event(EventKind::Warning, reason, &message);

@@ -21,7 +21,7 @@ use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
 use crate::status::view::RolloutView;
 use crate::status::waiting::{catch_up_hold, select};
-use crate::{Clock, Millis, RolloutState, Stage, WaitingOn};
+use crate::{Clock, Millis, RolloutState, RunPhase, WaitingOn};
 
 /// Turns the draft into the final decision. `state_before` is the state that the decision started from.
 ///
@@ -96,7 +96,7 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
 fn end_restore(draft: &mut Draft<'_>, waiting: Option<&WaitingOn>) {
     let state = &draft.state;
     let is_over = || match waiting {
-        Some(WaitingOn::Deferred { .. }) => !state.members.values().any(|record| record.stage.has_pending_rollback()),
+        Some(WaitingOn::Deferred { .. }) => !state.members.values().any(|record| record.phase.has_pending_rollback()),
         other => other.is_none(),
     };
     if state.run().is_some_and(|run| run.restoring && run.is_finished() && is_over())
@@ -140,13 +140,14 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Millis> {
     // overrides that hold.
     let is_on_hold = draft.state.header.hold.is_some() && !is_deleted;
     let run = draft.state.run().filter(|_| !is_on_hold)?;
-    let timer_ends_at = match run.stage {
-        Stage::Pausing(Clock::Running { ends_at }) | Stage::Soaking(Clock::Running { ends_at }) => Some(ends_at),
+    let timer_ends_at = match run.phase {
+        RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at }) => Some(ends_at),
         _ => None,
     };
     let gate = ActiveGate::of(run).map(|gate| gate.grace_ends_at());
     let watchdog_expires_at = ActiveGate::of(run).and_then(|gate| gate.next_watchdog_expiry(inputs));
-    let (members_can_fail, tracks_rollbacks) = (run.evaluates_members(), run.stage == Stage::RollingBack || is_deleted);
+    let (members_can_fail, tracks_rollbacks) =
+        (run.evaluates_members(), run.phase == RunPhase::RollingBack || is_deleted);
     let member_deadline = if tracks_rollbacks {
         draft.rollback_progress().groups.next_due()
     } else if members_can_fail {

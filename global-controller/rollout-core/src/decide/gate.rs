@@ -8,7 +8,7 @@ use crate::analysis::GateEvaluation;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::progress::tally::MemberCategory;
-use crate::{Gate, Rollout, Stage};
+use crate::{Gate, Rollout, RunPhase};
 
 /// Syncs the gate with the spec. A change restarts the current pause or soak in full.
 ///
@@ -48,7 +48,7 @@ pub(super) fn restart_gate(draft: &mut Draft<'_>, reason: &'static str, message:
     let Some(run) = draft.active_run_mut() else { return };
     run.start_background(now);
     let (is_last_step, pause_seconds) = (run.is_past_steps(), run.pause_seconds());
-    let is_gate_active = matches!(run.stage, Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_));
+    let is_gate_active = matches!(run.phase, RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_));
     if is_gate_active && pause_seconds > 0 {
         draft.emit_event(EventKind::Normal, reason, message);
         timer::start_timer(draft, is_last_step, pause_seconds, healthy_count);

@@ -6,7 +6,7 @@ use crds::{Revision, RunOutcome};
 
 use crate::common::format;
 use crate::model::history::MAX_PAYLOADS_PER_DECISION;
-use crate::{Campaign, History, MAX_PAST_RUNS, RolloutState, Run, Stage};
+use crate::{Campaign, History, MAX_PAST_RUNS, RolloutState, Run, RunPhase};
 
 /// The maximum length of a run's end reason. A hundred of them stay far below the transaction size limit.
 const MAX_REASON_CHARS: usize = 256;
@@ -56,27 +56,27 @@ fn close_superseded_runs(history: &mut History, before: Option<&Run>, run: &Run)
 /// Returns the outcome of a run, or `None` while it is in progress.
 fn outcome_of(run: &Run) -> Option<RunOutcome> {
     let aborted_or = |otherwise| if run.failure.aborted_by.is_some() { RunOutcome::Aborted } else { otherwise };
-    match run.stage {
-        Stage::Succeeded => Some(RunOutcome::Succeeded),
-        Stage::RolledBack if run.failure.reverted => Some(RunOutcome::Reverted),
-        Stage::RolledBack => Some(aborted_or(RunOutcome::RolledBack)),
-        Stage::Failed => Some(aborted_or(RunOutcome::Failed)),
-        Stage::Halted => Some(RunOutcome::Failed),
-        Stage::Updating
-        | Stage::Pausing(_)
-        | Stage::AwaitingApproval
-        | Stage::Soaking(_)
-        | Stage::Finishing
-        | Stage::RollingBack => None,
+    match run.phase {
+        RunPhase::Succeeded => Some(RunOutcome::Succeeded),
+        RunPhase::RolledBack if run.failure.reverted => Some(RunOutcome::Reverted),
+        RunPhase::RolledBack => Some(aborted_or(RunOutcome::RolledBack)),
+        RunPhase::Failed => Some(aborted_or(RunOutcome::Failed)),
+        RunPhase::Halted => Some(RunOutcome::Failed),
+        RunPhase::Updating
+        | RunPhase::Pausing(_)
+        | RunPhase::AwaitingApproval
+        | RunPhase::Soaking(_)
+        | RunPhase::Finishing
+        | RunPhase::RollingBack => None,
     }
 }
 
 /// Returns the reason for the latest run's outcome, or an empty string while it is in progress.
 fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
     let run = &latest.run;
-    match run.stage {
-        Stage::Succeeded => {
-            let on_revision = state.planned_members().iter().filter(|name| state.stage_of(name).is_assigned()).count();
+    match run.phase {
+        RunPhase::Succeeded => {
+            let on_revision = state.planned_members().iter().filter(|name| state.phase_of(name).is_assigned()).count();
             let tolerated = format::tolerated_suffix(&latest.failed_members(&state.members));
             let skipped = format::skipped_suffix(&state.skipped_members());
             let partial = format::partial_suffix(&latest.partial_members(&state.members));
@@ -87,9 +87,9 @@ fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
             let no_change_prefix = if run.changed_members || run.failures > 0 { "" } else { "nothing to do: " };
             format!("{no_change_prefix}{} healthy{partial}{tolerated}{pending}{skipped}", format::clusters(on_revision))
         }
-        Stage::RolledBack => run.describe_failure(),
-        Stage::Failed => format!("{}; not all clusters could be rolled back", run.describe_failure()),
-        Stage::Halted => format!("{}; healthy clusters kept the revision", run.describe_failure()),
+        RunPhase::RolledBack => run.describe_failure(),
+        RunPhase::Failed => format!("{}; not all clusters could be rolled back", run.describe_failure()),
+        RunPhase::Halted => format!("{}; healthy clusters kept the revision", run.describe_failure()),
         _ => String::new(),
     }
 }

@@ -18,7 +18,7 @@ use crate::model::decision::{Command, EventKind};
 use crate::progress::reports::rollback_report;
 use crate::progress::rollback::convert_to_rollback;
 use crate::{
-    Campaign, MemberRecord, MemberStage, PayloadKind, RetainedState, RetainedStates, Run, Stage, UpdateStatus,
+    Campaign, MemberPhase, MemberRecord, PayloadKind, RetainedState, RetainedStates, Run, RunPhase, UpdateStatus,
 };
 
 /// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
@@ -41,14 +41,14 @@ pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
 
 fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
-    if !draft.state.is_updated(record) || matches!(record.stage, MemberStage::RolledBack { .. }) {
+    if !draft.state.is_updated(record) || matches!(record.phase, MemberPhase::RolledBack { .. }) {
         return None;
     }
     let mut origin = record.inherited.clone().unwrap_or(PreviousStateOrigin {
         applied: record.updated == UpdateStatus::Yes,
         ..PreviousStateOrigin::default()
     });
-    if record.inherited.is_none() || record.assigned_at != 0 || record.stage.is_rollback_assigned() {
+    if record.inherited.is_none() || record.assigned_at != 0 || record.phase.is_rollback_assigned() {
         let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
         origin.rollouts.truncate(MAX_ORIGINS);
@@ -76,7 +76,7 @@ pub(super) fn inherit_previous_states(draft: &mut Draft<'_>, kind: CampaignKind)
     else {
         return;
     };
-    if campaign.run.is_finished() && campaign.run.stage != Stage::Succeeded {
+    if campaign.run.is_finished() && campaign.run.phase != RunPhase::Succeeded {
         return;
     }
     let retained = draft.inputs.claims.retained.for_targets(&targets_of(&campaign.run.payload));
@@ -134,7 +134,7 @@ fn returns_to_retained_states(draft: &Draft<'_>, campaign: &Campaign, retained: 
 
 fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) -> bool {
     let is_untouched = |record: &MemberRecord| {
-        record.updated == UpdateStatus::No && matches!(record.stage, MemberStage::Planned | MemberStage::Withdrawing)
+        record.updated == UpdateStatus::No && matches!(record.phase, MemberPhase::Planned | MemberPhase::Withdrawing)
     };
     let is_same_cluster = draft.inputs.binding(name).is_some_and(|binding| binding.serial == state.binding_serial);
     is_same_cluster
@@ -179,8 +179,8 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) {
     let Some(record) = draft.record_mut(name) else { return };
     let previous = PreviousState::from_observation(observed, &assignment.spec.revision);
     (record.previous, record.inherited) = (Some(previous.clone()), None);
-    if record.stage != MemberStage::Deferred {
-        record.stage = MemberStage::RollingBack { since };
+    if record.phase != MemberPhase::Deferred {
+        record.phase = MemberPhase::RollingBack { since };
     }
     let mut spec = RolloutAssignmentSpec {
         fence: Fence::default(),

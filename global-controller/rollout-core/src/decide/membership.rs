@@ -12,7 +12,7 @@ use super::build_assignment;
 use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
-use crate::{MemberRecord, MemberSelection, MemberStage};
+use crate::{MemberPhase, MemberRecord, MemberSelection};
 
 /// The maximum number of orphaned clusters per run, which adds 4 KiB to its header. One is enough to report a rollback as
 /// incomplete.
@@ -32,7 +32,7 @@ pub(super) fn withdraw_leavers(draft: &mut Draft<'_>, selection: &MemberSelectio
     }
     let selected: BTreeSet<&str> = selection.members.iter().map(String::as_str).collect();
     for name in leavers {
-        let is_skipped = draft.state.stage_of(&name) == MemberStage::Skipped && selected.contains(name.as_str());
+        let is_skipped = draft.state.phase_of(&name) == MemberPhase::Skipped && selected.contains(name.as_str());
         if !is_skipped && !contested.contains(&name) && !must_keep_assignment(draft, &name) {
             withdraw_member(draft, &name, false);
         }
@@ -49,12 +49,12 @@ fn must_keep_assignment(draft: &Draft<'_>, name: &str) -> bool {
     }
     let is_updated = draft.state.is_updated(record);
     let in_progress = draft.state.run().is_some_and(|run| !run.is_finished());
-    let is_withdrawing = record.stage == MemberStage::Withdrawing;
+    let is_withdrawing = record.phase == MemberPhase::Withdrawing;
     // Only the agent knows the previous state of manifests, and only until the withdrawal.
     let agent_has_previous_state = draft.state.run().is_some_and(|run| run.payload.workload().is_none());
     let may_roll_back =
         is_updated && in_progress && (is_withdrawing || agent_has_previous_state || record.inherited.is_some());
-    record.stage.has_pending_rollback() || (is_updated && draft.state.rolling_back_run().is_some()) || may_roll_back
+    record.phase.has_pending_rollback() || (is_updated && draft.state.rolling_back_run().is_some()) || may_roll_back
 }
 
 /// Forgets members whose `MemberCluster` was deleted, because there is no agent to notify.
@@ -97,13 +97,13 @@ pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
 /// Accounts for a rebound member whose update the run had counted. The current step is repeated, so that its pause and
 /// gate cover the new cluster. After the run, the member catches up.
 fn reopen_wave(draft: &mut Draft<'_>, name: &str) {
-    let stage = draft.state.stage_of(name);
-    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| stage.is_assigned() || stage.is_rollback_assigned())
+    let phase = draft.state.phase_of(name);
+    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| phase.is_assigned() || phase.is_rollback_assigned())
     else {
         return;
     };
     if run.is_progressing() {
-        run.stage = crate::Stage::Updating;
+        run.phase = crate::RunPhase::Updating;
     } else {
         run.caught_up += 1;
     }
@@ -122,9 +122,9 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot
         }
         Some(assignment) => {
             let is_withdrawing =
-                draft.state.members.get(name).is_some_and(|record| record.stage == MemberStage::Withdrawing);
+                draft.state.members.get(name).is_some_and(|record| record.phase == MemberPhase::Withdrawing);
             if !is_withdrawing && draft.reserve_member(name) {
-                draft.update_record(CampaignKind::Latest, name, |record| record.stage = MemberStage::Withdrawing);
+                draft.update_record(CampaignKind::Latest, name, |record| record.phase = MemberPhase::Withdrawing);
                 build_assignment::withdraw(draft, &assignment.spec, retain_snapshot);
             }
         }
@@ -143,13 +143,13 @@ fn forget_member(draft: &mut Draft<'_>, name: &str) {
 /// Remembers the cluster of an updated member that is forgotten before the run ends.
 fn record_orphaned_cluster(draft: &mut Draft<'_>, name: &str) {
     let has_earlier_update = |record: &&MemberRecord| {
-        draft.state.is_updated(record) && record.assigned_at != 0 && !record.stage.is_rollback_assigned()
+        draft.state.is_updated(record) && record.assigned_at != 0 && !record.phase.is_rollback_assigned()
     };
     let record = draft
         .state
         .members
         .get(name)
-        .filter(|record| has_earlier_update(record) || draft.state.stage_of(name).is_assigned());
+        .filter(|record| has_earlier_update(record) || draft.state.phase_of(name).is_assigned());
     let Some((record, assignment)) = record.zip(draft.inputs.assignments.get(name)) else { return };
     let (cluster_id, assigned_at) = (assignment.spec.binding.cluster_id.clone(), record.assigned_at);
     if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|run| !run.is_finished())

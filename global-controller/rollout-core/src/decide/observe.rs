@@ -14,7 +14,7 @@ use crate::model::decision::{EventKind, MAX_MEMBERS_PER_DECISION};
 use crate::progress::reports::{current_report, proves_health, rollback_report};
 use crate::progress::rollback::proves_rollback;
 use crate::{
-    MemberRecord, MemberStage, Millis, Outage, Reachability, RollbackCheck, Run, Stability, Stage, UpdateStatus,
+    MemberPhase, MemberRecord, Millis, Outage, Reachability, RollbackCheck, Run, RunPhase, Stability, UpdateStatus,
 };
 
 /// Processes the reports of the members in a campaign's started waves and of all members that are rolling back, then
@@ -56,8 +56,8 @@ fn process_reports(draft: &mut Draft<'_>, kind: CampaignKind) {
         last_examined.map(|position| unprocessed_report_positions.split_off(&position)).unwrap_or_default();
     for (position, name, next, report) in updates {
         if draft.reserve_member(&name) {
-            let previous_stage = draft.state.members.get(&name).map_or(MemberStage::Planned, |record| record.stage);
-            emit_stage_event(draft, &name, (previous_stage, next.stage), report);
+            let previous_phase = draft.state.members.get(&name).map_or(MemberPhase::Planned, |record| record.phase);
+            emit_phase_event(draft, &name, (previous_phase, next.phase), report);
             draft.set_record(&name, next);
         } else {
             remaining_positions.insert(position);
@@ -76,7 +76,7 @@ fn record_if_changed_by_report<'a>(
     // A member that is catching up to the previously accepted revision has a different assignment, or gets one in this
     // decision.
     let record = draft.state.members.get(name).filter(|record| record.run == run.number)?;
-    let (assignment, report) = current_report(run, name, record.stage, draft.inputs)?;
+    let (assignment, report) = current_report(run, name, record.phase, draft.inputs)?;
     let min_ready_millis = run.strategy.failure_rules.min_ready_millis();
     // Time toward `minReadySeconds` counts only while the member is reachable and can still fail in the run. During a
     // rollback, tracking it would only schedule a useless decision.
@@ -98,7 +98,7 @@ fn update_rollback_check(draft: &mut Draft<'_>) {
     }
     let mut check = run.rollback_check.clone();
     for (name, record) in draft.dirty_records().filter(|(_, record)| record.run == run.number) {
-        let Some((assignment, report)) = current_report(run, name, record.stage, draft.inputs) else { continue };
+        let Some((assignment, report)) = current_report(run, name, record.phase, draft.inputs) else { continue };
         if assignment.spec.intent != Intent::Apply || report.applied_hash.is_none() {
             continue;
         }
@@ -117,11 +117,11 @@ fn update_rollback_check(draft: &mut Draft<'_>) {
 pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let unverified =
-        draft.dirty_records().filter(|(_, record)| record.stage.has_pending_rollback() && record.inherited.is_some());
+        draft.dirty_records().filter(|(_, record)| record.phase.has_pending_rollback() && record.inherited.is_some());
     for name in unverified.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
         inherit::replace_outdated_previous(draft, &name);
     }
-    let pending = draft.dirty_records().filter(|(_, record)| record.stage.has_pending_rollback());
+    let pending = draft.dirty_records().filter(|(_, record)| record.phase.has_pending_rollback());
     let completed = pending.filter_map(|(name, record)| {
         let (assignment, report) = rollback_report(name, inputs)?;
         proves_rollback(record, assignment, report).then(|| (name.clone(), &assignment.spec.revision))
@@ -130,7 +130,7 @@ pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
         if draft.reserve_or_postpone(&name)
             && let Some(record) = draft.record_mut(&name)
         {
-            record.stage = MemberStage::RolledBack { since: inputs.now };
+            record.phase = MemberPhase::RolledBack { since: inputs.now };
             record.replaced_previous = false;
             if record.healthy_revision.as_ref() == Some(reverted_revision) {
                 record.healthy_revision = record.previous_healthy_revision.take();
@@ -152,72 +152,72 @@ fn record_after_report(
     let mut next = record.clone();
     let is_healthy = proves_health(assignment, report);
     // A report without a workload observation says nothing about the pods.
-    if let Some(workload) = report.workload.as_ref().filter(|_| record.stage.is_assigned()) {
+    if let Some(workload) = report.workload.as_ref().filter(|_| record.phase.is_assigned()) {
         next.idle = is_healthy && (workload.desired == 0 || workload.scaled_to_zero);
         next.partial = is_healthy && workload.partial;
     }
     let awaits_pod_deletion =
         matches!(report.outcome, ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps);
-    next.awaits_pod_deletion = awaits_pod_deletion && record.stage.is_assigned();
+    next.awaits_pod_deletion = awaits_pod_deletion && record.phase.is_assigned();
     if record.awaits_pod_deletion && !next.awaits_pod_deletion {
-        next.stage = record.stage.restarted_at(now);
+        next.phase = record.phase.restarted_at(now);
     }
     // `Accepted` only means that the agent has started. It says nothing about health.
     if record.ready_since.is_some() && !is_healthy && report.outcome != ReportOutcome::Accepted {
         next.ready_since = None;
-        if let MemberStage::Unhealthy { since } = &mut next.stage {
+        if let MemberPhase::Unhealthy { since } = &mut next.phase {
             *since = now;
         }
     }
     update_previous(&mut next, &assignment.spec.revision, report);
-    match (record.stage, report.outcome) {
-        (MemberStage::Applying { .. }, ReportOutcome::PreviousChanged) => {
+    match (record.phase, report.outcome) {
+        (MemberPhase::Applying { .. }, ReportOutcome::PreviousChanged) => {
             // Nothing was applied, so observe the current state again.
-            next.stage = MemberStage::Planned;
+            next.phase = MemberPhase::Planned;
             if record.updated == UpdateStatus::Maybe && report.applied_hash.is_none() {
                 next.forget_previous();
             }
         }
-        (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, _) if is_healthy => {
+        (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, _) if is_healthy => {
             next.updated = UpdateStatus::Yes;
             mark_healthy_when_ready(&mut next, &assignment.spec.revision, ready_millis, now);
         }
         (
-            MemberStage::Applying { .. },
+            MemberPhase::Applying { .. },
             ReportOutcome::Progressing
             | ReportOutcome::ManualPodDeletion
             | ReportOutcome::Healthy
             | ReportOutcome::Reverted,
         ) => next.updated = UpdateStatus::Yes,
-        (MemberStage::Applying { .. }, _) if report.is_drifted() => next.updated = UpdateStatus::Yes,
-        (MemberStage::Healthy { .. }, outcome) if !is_healthy && outcome != ReportOutcome::Accepted => {
-            next.stage = MemberStage::Unhealthy { since: now };
+        (MemberPhase::Applying { .. }, _) if report.is_drifted() => next.updated = UpdateStatus::Yes,
+        (MemberPhase::Healthy { .. }, outcome) if !is_healthy && outcome != ReportOutcome::Accepted => {
+            next.phase = MemberPhase::Unhealthy { since: now };
             next.outage = Outage::None;
         }
         _ => {}
     }
-    update_stability(record.stage, &mut next, (report, is_healthy), now);
+    update_stability(record.phase, &mut next, (report, is_healthy), now);
     next
 }
 
-/// Tracks the disruptions and pod failures of a member whose stage was `before` (rule 28).
+/// Tracks the disruptions and pod failures of a member whose phase was `before` (rule 28).
 fn update_stability(
-    before: MemberStage,
+    before: MemberPhase,
     next: &mut MemberRecord,
     (report, is_healthy): (&RolloutAssignmentStatus, bool),
     now: Millis,
 ) {
-    match (before, next.stage) {
-        (MemberStage::Applying { .. }, _) => next.stability = Stability::default(),
-        (MemberStage::Unhealthy { .. }, _) if is_healthy => {
+    match (before, next.phase) {
+        (MemberPhase::Applying { .. }, _) => next.stability = Stability::default(),
+        (MemberPhase::Unhealthy { .. }, _) if is_healthy => {
             // A disruption says nothing about the revision, so `minReadySeconds` and `{{window}}` do not restart.
             // Otherwise, a busy autoscaler would keep a gate from ever collecting its evidence.
             if let Some(since) = next.stability.end() {
-                (next.stage, next.ready_since) = (MemberStage::Healthy { since }, None);
+                (next.phase, next.ready_since) = (MemberPhase::Healthy { since }, None);
             }
         }
-        (_, MemberStage::Unhealthy { .. }) if report.outcome != ReportOutcome::Accepted => {
-            if let MemberStage::Healthy { since } = before {
+        (_, MemberPhase::Unhealthy { .. }) if report.outcome != ReportOutcome::Accepted => {
+            if let MemberPhase::Healthy { since } = before {
                 next.stability.begin(since, pod_state(report));
             }
             next.stability.record(pod_state(report), now);
@@ -234,14 +234,14 @@ fn pod_state(report: &RolloutAssignmentStatus) -> Option<PodState> {
 /// Records the previous state of a member that is observed, and that an inherited one is final once `revision` is
 /// applied.
 fn update_previous(next: &mut MemberRecord, revision: &Revision, report: &RolloutAssignmentStatus) {
-    match (next.stage, report.outcome, &report.workload) {
-        (MemberStage::Observing, ReportOutcome::Observed, Some(observed)) => {
+    match (next.phase, report.outcome, &report.workload) {
+        (MemberPhase::Observing, ReportOutcome::Observed, Some(observed)) => {
             inherit::verify_inherited(next, observed);
             if next.updated == UpdateStatus::No {
                 next.previous = Some(PreviousState::from_observation(observed, revision));
             }
         }
-        (stage, ..) if stage.is_assigned() && report.applied_hash.is_some() => next.inherited = None,
+        (phase, ..) if phase.is_assigned() && report.applied_hash.is_some() => next.inherited = None,
         _ => {}
     }
 }
@@ -252,7 +252,7 @@ fn mark_healthy_when_ready(next: &mut MemberRecord, revision: &Revision, ready_m
     let since = *next.ready_since.get_or_insert(now);
     if since + ready_millis <= now {
         next.ready_since = None;
-        next.stage = MemberStage::Healthy { since: now };
+        next.phase = MemberPhase::Healthy { since: now };
         next.replaced_previous = true;
         if next.healthy_revision.as_ref() != Some(revision) {
             next.previous_healthy_revision = next.healthy_revision.replace(revision.clone());
@@ -260,26 +260,26 @@ fn mark_healthy_when_ready(next: &mut MemberRecord, revision: &Revision, ready_m
     }
 }
 
-fn emit_stage_event(
+fn emit_phase_event(
     draft: &mut Draft<'_>,
     name: &str,
-    stages: (MemberStage, MemberStage),
+    phases: (MemberPhase, MemberPhase),
     report: &RolloutAssignmentStatus,
 ) {
     let detail = format::truncate_middle(&report.message, format::MAX_PROBLEM_CHARS);
-    match stages {
-        (MemberStage::Healthy { .. }, MemberStage::Unhealthy { .. })
+    match phases {
+        (MemberPhase::Healthy { .. }, MemberPhase::Unhealthy { .. })
             if pod_state(report) == Some(PodState::Disrupted) =>
         {
             let message = format!("Cluster {name} is disrupted, but no pod is failing ({detail})");
             draft.emit_event(EventKind::Normal, "MemberDisrupted", &message);
         }
-        // Drift has its own Event, which is emitted in every stage.
-        (MemberStage::Healthy { .. }, MemberStage::Unhealthy { .. }) if !report.is_drifted() => {
+        // Drift has its own Event, which is emitted in every phase.
+        (MemberPhase::Healthy { .. }, MemberPhase::Unhealthy { .. }) if !report.is_drifted() => {
             let message = format!("Cluster {name} is no longer healthy ({}: {detail})", report.outcome.as_str());
             draft.emit_event(EventKind::Warning, "MemberUnhealthy", &message);
         }
-        (MemberStage::Applying { .. }, MemberStage::Planned) => {
+        (MemberPhase::Applying { .. }, MemberPhase::Planned) => {
             let message = format!(
                 "Workload changed on cluster {name} after it was observed, so nothing was applied. Observing it again."
             );
@@ -291,8 +291,8 @@ fn emit_stage_event(
 
 /// Records members whose agents report unrepaired changes by another field manager (rule 22).
 ///
-/// This applies in every stage and to earlier runs. Drift emits an Event but does not by itself change the member's
-/// stage.
+/// This applies in every phase and to earlier runs. Drift emits an Event but does not by itself change the member's
+/// phase.
 fn update_drift(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let changes = draft.dirty_records().filter_map(|(name, record)| {
@@ -340,16 +340,16 @@ fn emit_drift_event(draft: &mut Draft<'_>, name: &str, report: &RolloutAssignmen
 /// reconnects.
 pub(super) fn update_reachability(draft: &mut Draft<'_>, kind: CampaignKind) {
     let evaluated_run = draft.run(kind).filter(|run| run.evaluates_members());
-    let evaluated_run = evaluated_run.map(|run| (run.number, run.stage == Stage::Succeeded));
+    let evaluated_run = evaluated_run.map(|run| (run.number, run.phase == RunPhase::Succeeded));
     let inputs = draft.inputs;
     let updates = draft.dirty_records().filter_map(|(name, record)| {
         // `evaluated_run` is `(run number, whether it succeeded)`. After a successful run, only members that were never
         // healthy in it are evaluated.
         let is_updating = evaluated_run.is_some_and(|(number, has_succeeded)| {
-            let was_never_healthy = matches!(record.stage, MemberStage::Applying { .. });
-            record.run == number && record.stage.is_updating() && (was_never_healthy || !has_succeeded)
+            let was_never_healthy = matches!(record.phase, MemberPhase::Applying { .. });
+            record.run == number && record.phase.is_updating() && (was_never_healthy || !has_succeeded)
         });
-        if !is_updating && !record.stage.has_pending_rollback() {
+        if !is_updating && !record.phase.has_pending_rollback() {
             return None;
         }
         let has_reported = inputs.report(name).is_some();
@@ -376,22 +376,22 @@ fn record_after_reachability(
         // It is unknown whether the member stayed healthy while it was unreachable.
         next.ready_since = None;
     }
-    match (record.stage, reachability) {
-        (MemberStage::RollingBack { .. }, Reachability::Unreachable) => next.stage = MemberStage::Deferred,
-        (MemberStage::Deferred, Reachability::Reachable) => {
-            next.stage = MemberStage::RollingBack { since: now };
+    match (record.phase, reachability) {
+        (MemberPhase::RollingBack { .. }, Reachability::Unreachable) => next.phase = MemberPhase::Deferred,
+        (MemberPhase::Deferred, Reachability::Reachable) => {
+            next.phase = MemberPhase::RollingBack { since: now };
             next.outage = Outage::None;
         }
-        (MemberStage::RollingBack { .. }, Reachability::Unknown) => next.outage = Outage::Ongoing,
-        (MemberStage::RollingBack { .. }, Reachability::Reachable) if record.outage == Outage::Ongoing => {
-            next.stage = MemberStage::RollingBack { since: now };
+        (MemberPhase::RollingBack { .. }, Reachability::Unknown) => next.outage = Outage::Ongoing,
+        (MemberPhase::RollingBack { .. }, Reachability::Reachable) if record.outage == Outage::Ongoing => {
+            next.phase = MemberPhase::RollingBack { since: now };
             next.outage = Outage::None;
         }
         // The member may never have received its assignment, so its deadline starts now.
-        (MemberStage::Applying { .. }, Reachability::Reachable)
+        (MemberPhase::Applying { .. }, Reachability::Reachable)
             if is_updating && record.outage == Outage::Ongoing && !has_reported =>
         {
-            next.stage = MemberStage::Applying { since: now };
+            next.phase = MemberPhase::Applying { since: now };
             next.outage = Outage::None;
         }
         (_, Reachability::Reachable) if is_updating && record.outage == Outage::Ongoing => {

@@ -16,7 +16,7 @@ use crate::recovery::{
     AdoptedMember, add_to_catch_up, adopt_member, adopt_state, belongs_to_run, is_outdated, mark_started,
     needs_adoption, update_failure_count,
 };
-use crate::{Claim, Recovery, SeenSpec, Stage, Target, detect_hub_restore, is_missing};
+use crate::{Claim, Recovery, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
 
 /// Returns whether this rollout's object shows a restore that the controller has not recorded yet. An object that looks
 /// older proves nothing while the hub watch is stale, because the cache may be behind.
@@ -70,7 +70,7 @@ fn undo_deletion(draft: &mut Draft<'_>) {
     (draft.state.header.deleting, draft.state.header.finalizer_released) = (false, false);
     let Some(latest) = draft.state.latest.as_mut() else { return };
     if latest.run.is_progressing() {
-        latest.run.stage = Stage::Updating;
+        latest.run.phase = RunPhase::Updating;
     } else {
         latest.run.caught_up = latest.run.caught_up.max(latest.wave_end);
     }

@@ -16,7 +16,7 @@ use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::planning::waves::raise_limits;
 use crate::progress::reports::current_report;
-use crate::{Campaign, FailureRules, MemberStage, Payload, RollbackCheck, Rollout, Run, Stage, Strategy};
+use crate::{Campaign, FailureRules, MemberPhase, Payload, RollbackCheck, Rollout, Run, RunPhase, Strategy};
 
 /// Rolls back the latest run if the spec has returned to the accepted revision and members may still run the later one.
 pub(super) fn roll_back_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
@@ -39,7 +39,7 @@ pub(super) fn roll_back_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
 pub(super) fn roll_back_inherited(draft: &mut Draft<'_>) {
     let Some(run) = draft.state.run().filter(|run| run.reverts_inherited && run.is_progressing()) else { return };
     let is_confirmed = draft.dirty_records().any(|(name, _)| {
-        let report = current_report(run, name, MemberStage::Observing, draft.inputs);
+        let report = current_report(run, name, MemberPhase::Observing, draft.inputs);
         report.and_then(|(_, report)| report.workload.as_ref()).is_some_and(|observed| observed.inherits_previous)
     });
     if is_confirmed && draft.state.members.values().all(|record| record.assigned_at == 0) {
@@ -52,7 +52,7 @@ pub(super) fn roll_back_inherited(draft: &mut Draft<'_>) {
 fn start_rollback(draft: &mut Draft<'_>, message: &str) {
     let is_quarantined = draft.state.run().is_some_and(|run| draft.state.header.quarantine.contains(&run.revision));
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
-    (run.stage, run.finished_at, run.retry) = (Stage::RollingBack, None, false);
+    (run.phase, run.finished_at, run.retry) = (RunPhase::RollingBack, None, false);
     // A run that failed with `rollback.scope: Member` stays a failure.
     run.failure.reverted = !is_quarantined;
     draft.state.catch_up = None;

@@ -11,13 +11,13 @@ use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::progress::rollback::{RollbackCategory, members_without_known_good};
 use crate::progress::tally::{MemberCategory, Tally};
-use crate::{MemberStage, Run, Stage};
+use crate::{MemberPhase, Run, RunPhase};
 
 /// Continues a rollback or a finishing run. Runs even if the rollout is paused, the hub watch is stale or the spec is
 /// invalid.
 pub(super) fn advance_rollback(draft: &mut Draft<'_>) {
-    match draft.state.run().map(|run| &run.stage) {
-        Some(Stage::RollingBack) => {
+    match draft.state.run().map(|run| &run.phase) {
+        Some(RunPhase::RollingBack) => {
             // A member that is absent from a restored hub was not deleted, and rolls back once it is registered again.
             let is_hub_restored = draft.inputs.hub.restored.is_some();
             if draft.dirty_members.is_none() && !is_hub_restored {
@@ -28,7 +28,7 @@ pub(super) fn advance_rollback(draft: &mut Draft<'_>) {
                 end_rollback(draft);
             }
         }
-        Some(Stage::Finishing) => {
+        Some(RunPhase::Finishing) => {
             roll_back_undelivered_members(draft);
             halt_finishing_run(draft);
         }
@@ -67,8 +67,8 @@ fn assign_rollbacks(draft: &mut Draft<'_>) {
 
 fn roll_back_member(draft: &mut Draft<'_>, run: &Run, name: &str, is_unreachable: bool) {
     let since = draft.inputs.now;
-    let stage = if is_unreachable { MemberStage::Deferred } else { MemberStage::RollingBack { since } };
-    build_assignment::roll_back(draft, CampaignKind::Latest, run, name, stage);
+    let phase = if is_unreachable { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
+    build_assignment::roll_back(draft, CampaignKind::Latest, run, name, phase);
 }
 
 /// Ends the run once no member is still rolling back.
@@ -93,7 +93,7 @@ fn end_rollback(draft: &mut Draft<'_>) {
     let now = draft.inputs.now;
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
     run.finished_at = Some(now);
-    run.stage = if overdue.is_empty() && unchanged.is_empty() { Stage::RolledBack } else { Stage::Failed };
+    run.phase = if overdue.is_empty() && unchanged.is_empty() { RunPhase::RolledBack } else { RunPhase::Failed };
     let number = run.number;
     let (kind, reason) =
         if run.failure.reverted { (EventKind::Normal, "RevertCompleted") } else { (EventKind::Warning, "RolledBack") };
@@ -137,7 +137,7 @@ fn roll_back_undelivered_members(draft: &mut Draft<'_>) {
         .tally(CampaignKind::Latest)
         .map(|tally| tally.groups.names(MemberCategory::WorkloadMissing))
         .unwrap_or_default();
-    let is_updating = |name: &&String| draft.state.stage_of(name).is_updating();
+    let is_updating = |name: &&String| draft.state.phase_of(name).is_updating();
     for name in draft.state.started_members().iter().filter(is_updating).cloned().collect::<Vec<_>>() {
         let is_unreachable = draft.inputs.is_unreachable(&name);
         if (is_unreachable || members_without_workload.contains(&name)) && draft.reserve_member(&name) {
@@ -158,7 +158,7 @@ fn halt_finishing_run(draft: &mut Draft<'_>) {
         return;
     }
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
-    run.stage = Stage::Halted;
+    run.phase = RunPhase::Halted;
     run.finished_at = Some(now);
     let message = format!(
         "Run {} ended: {} failed, {} allowed. Revision {} is quarantined but still runs on {}.",

@@ -14,7 +14,7 @@ use crate::model::decision::EventKind;
 use crate::planning::selection::JoinPolicy;
 use crate::planning::waves::{current_weight, wave_end};
 use crate::progress::reports::{current_report, member_problem};
-use crate::{MemberProblem, MemberStage, Rollout, Run, Stage, UpdateStatus};
+use crate::{MemberPhase, MemberProblem, Rollout, Run, RunPhase, UpdateStatus};
 
 /// The selected members, split by whether they are skipped.
 pub(super) struct SelectedMembers {
@@ -46,7 +46,7 @@ pub(super) fn apply_skips(
     for name in desired_members.iter().filter(|name| join_policy == JoinPolicy::Open && already_skipped.contains(*name))
     {
         if (!skips_missing_workloads || has_workload(draft, &run, name)) && draft.reserve_member(name) {
-            draft.update_record(CampaignKind::Latest, name, |record| record.stage = MemberStage::Planned);
+            draft.update_record(CampaignKind::Latest, name, |record| record.phase = MemberPhase::Planned);
         }
     }
     let excluded: BTreeSet<&str> = draft.state.skipped_members().into_iter().collect();
@@ -59,7 +59,7 @@ pub(super) fn apply_skips(
 /// Returns whether any of these members is skipped but now has the workload.
 pub(super) fn has_skipped_member_with_workload(draft: &Draft<'_>, desired_members: &[String]) -> bool {
     let Some(run) = draft.state.run() else { return false };
-    let is_skipped = |name: &String| draft.state.stage_of(name) == MemberStage::Skipped;
+    let is_skipped = |name: &String| draft.state.phase_of(name) == MemberPhase::Skipped;
     desired_members.iter().any(|name| is_skipped(name) && has_workload(draft, run, name))
 }
 
@@ -69,7 +69,7 @@ pub(super) fn has_skipped_member_with_workload(draft: &Draft<'_>, desired_member
 /// joined since then belong to the next wave.
 pub(super) fn refill_wave(draft: &mut Draft<'_>, previous_end: usize, skipped: &[MemberProblem]) {
     let Some(latest) = draft.state.latest.as_mut().filter(|_| !skipped.is_empty()) else { return };
-    if latest.run.stage == Stage::Updating && !latest.run.restoring {
+    if latest.run.phase == RunPhase::Updating && !latest.run.restoring {
         let end = wave_end(current_weight(&latest.run), latest.members.len(), latest.wave_end);
         latest.wave_end = end.min(previous_end).max(latest.wave_end);
     }
@@ -88,21 +88,21 @@ pub(super) fn refill_wave(draft: &mut Draft<'_>, previous_end: usize, skipped: &
 /// rollback, so the run waits for it instead.
 fn skip_members_without_workload(draft: &mut Draft<'_>, run: &Run) -> Vec<MemberProblem> {
     let mut skipped = Vec::new();
-    if !run.is_progressing() && run.stage != Stage::Succeeded {
+    if !run.is_progressing() && run.phase != RunPhase::Succeeded {
         return skipped;
     }
-    let is_observing = |name: &&String| draft.state.stage_of(name) == MemberStage::Observing;
+    let is_observing = |name: &&String| draft.state.phase_of(name) == MemberPhase::Observing;
     for name in draft.state.started_members().iter().filter(is_observing).cloned().collect::<Vec<_>>() {
         let is_unchanged = draft
             .state
             .members
             .get(&name)
             .is_some_and(|record| record.updated == UpdateStatus::No || record.inherited.is_some());
-        let reported = current_report(run, &name, MemberStage::Observing, draft.inputs).map(|(_, report)| report);
+        let reported = current_report(run, &name, MemberPhase::Observing, draft.inputs).map(|(_, report)| report);
         let lacks_workload = reported.is_some_and(|report| report.outcome == ReportOutcome::WorkloadMissing);
         if lacks_workload && is_unchanged && draft.reserve_member(&name) {
             draft.update_record(CampaignKind::Latest, &name, |record| {
-                record.stage = MemberStage::Skipped;
+                record.phase = MemberPhase::Skipped;
                 record.forget_previous();
             });
             skipped.push(member_problem(&name, reported));
@@ -112,6 +112,6 @@ fn skip_members_without_workload(draft: &mut Draft<'_>, run: &Run) -> Vec<Member
 }
 
 fn has_workload(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
-    let reported = current_report(run, name, MemberStage::Skipped, draft.inputs);
+    let reported = current_report(run, name, MemberPhase::Skipped, draft.inputs);
     reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Observed)
 }

@@ -24,8 +24,8 @@ use crate::planning::catch_up::catch_up_after_failure;
 use crate::planning::selection::JoinPolicy;
 use crate::planning::waves::{concurrency_limit, current_weight, resolve_budget};
 use crate::{
-    Campaign, Clock, Gate, GateProgress, GateSettings, MemberSelection, MemberStage, Millis, Payload, Rollout, Run,
-    Stage, Step, Strategy,
+    Campaign, Clock, Gate, GateProgress, GateSettings, MemberPhase, MemberSelection, Millis, Payload, Rollout, Run,
+    RunPhase, Step, Strategy,
 };
 
 /// Starts a run if the payload is new and nothing blocks it, and otherwise syncs the latest run with the spec. Returns
@@ -92,7 +92,7 @@ fn restore_payload(draft: &mut Draft<'_>, rollout: &Rollout) {
 fn needs_new_run(draft: &Draft<'_>, payload: &Payload) -> bool {
     let must_be_replaced = |run: &Run| {
         let is_outdated = run.revision != payload.revision || run.awaits_rerun();
-        is_outdated && run.stage != Stage::RollingBack
+        is_outdated && run.phase != RunPhase::RollingBack
     };
     draft.state.run().is_none_or(must_be_replaced) && !draft.state.header.quarantine.contains(&payload.revision)
 }
@@ -150,7 +150,7 @@ fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired: &[String])
     let Some(latest) = &draft.state.latest else { return };
     let (is_progressing, previous_end) = (latest.run.is_progressing(), latest.wave_end);
     // The revision of a successful run is the accepted one, even if a newer revision is waiting to start.
-    let may_join = (is_progressing && !latest.run.is_past_steps()) || latest.run.stage == Stage::Succeeded;
+    let may_join = (is_progressing && !latest.run.is_past_steps()) || latest.run.phase == RunPhase::Succeeded;
     let join_policy = if may_join { JoinPolicy::Open } else { JoinPolicy::Closed };
     let skip::SelectedMembers { members, skipped } = skip::apply_skips(draft, rollout, desired, join_policy);
     let members = with_pending_leavers(draft, &members);
@@ -160,7 +160,7 @@ fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired: &[String])
     // revision if members left them and all remaining ones failed and were assigned a rollback.
     let started = plan.0.get(..plan.1).unwrap_or_default();
     let evidence_lost =
-        plan.1 < previous_end && started.iter().all(|name| latest.stage_of(&records, name).is_rollback_assigned());
+        plan.1 < previous_end && started.iter().all(|name| latest.phase_of(&records, name).is_rollback_assigned());
     if !is_progressing || (plan.1 > 0 && !evidence_lost) {
         latest.set_plan(plan);
         return skip::refill_wave(draft, previous_end, &skipped);
@@ -169,7 +169,7 @@ fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired: &[String])
     latest.set_plan(plan);
     let plan = latest.replanned(&members, JoinPolicy::Open);
     latest.set_plan(plan);
-    latest.run.stage = Stage::Updating;
+    latest.run.phase = RunPhase::Updating;
     latest.run.step = if latest.run.is_past_steps() { 0 } else { latest.run.step };
     // No member that ran the revision before is left, so the others need the steps.
     if latest.run.restoring {
@@ -193,7 +193,7 @@ fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired: &[String])
 fn with_pending_leavers(draft: &mut Draft<'_>, desired: &[String]) -> Vec<String> {
     let remaining: BTreeSet<&str> = desired.iter().map(String::as_str).collect();
     let has_assignment =
-        |name: &String| !matches!(draft.state.stage_of(name), MemberStage::Planned | MemberStage::Withdrawing);
+        |name: &String| !matches!(draft.state.phase_of(name), MemberPhase::Planned | MemberPhase::Withdrawing);
     let is_leaving = |name: &&String| !remaining.contains(name.as_str()) && has_assignment(name);
     let leavers: Vec<String> = draft.state.started_members().iter().filter(is_leaving).cloned().collect();
     let pending = leavers.into_iter().filter(|name| !draft.reserve_member(name));
@@ -216,7 +216,7 @@ fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
 /// catch-up.
 fn sync_limits(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
     let Some(Campaign { run, wave_end, .. }) = draft.state.campaign_mut(kind) else { return };
-    if run.is_finished() && run.stage != Stage::Succeeded {
+    if run.is_finished() && run.phase != RunPhase::Succeeded {
         return;
     }
     if run.strategy.failure_rules.max_failures != rollout.failures.max_failures {
@@ -241,7 +241,7 @@ fn sync_limits(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
 fn sync_steps(draft: &mut Draft<'_>, rollout: &Rollout) {
     let Some(run) = draft.active_run_mut() else { return };
     if run.strategy.soak_seconds != rollout.soak_seconds {
-        if let Stage::Soaking(clock) = &mut run.stage {
+        if let RunPhase::Soaking(clock) = &mut run.phase {
             shift_timer(clock, i64::from(rollout.soak_seconds) - i64::from(run.strategy.soak_seconds));
         }
         run.strategy.soak_seconds = rollout.soak_seconds;
@@ -265,13 +265,13 @@ fn move_to_steps(run: &mut Run, spec_steps: &[Step]) -> ControlFlow<()> {
     (run.strategy.steps, run.step) = position.map_to(spec_steps);
     match run.strategy.steps.get(run.step) {
         Some(step) if step.weight == weight => {
-            if let Stage::Pausing(clock) = &mut run.stage {
+            if let RunPhase::Pausing(clock) = &mut run.phase {
                 shift_timer(clock, i64::from(step.pause_seconds) - i64::from(pause_before));
             }
             ControlFlow::Continue(())
         }
         _ => {
-            run.stage = Stage::Updating;
+            run.phase = RunPhase::Updating;
             ControlFlow::Break(())
         }
     }
@@ -318,8 +318,8 @@ fn sync_catch_up_membership(draft: &Draft<'_>, campaign: &mut Campaign, claimed:
     let plan = campaign.replanned(&desired, JoinPolicy::Open);
     campaign.set_plan(plan);
     let has_assignment = |name: &&String| {
-        let stage = campaign.stage_of(&draft.state.members, name);
-        stage.is_assigned() || stage == MemberStage::Observing
+        let phase = campaign.phase_of(&draft.state.members, name);
+        phase.is_assigned() || phase == MemberPhase::Observing
     };
     for name in campaign.unstarted_members().iter().filter(has_assignment).cloned().collect::<Vec<_>>() {
         campaign.mark_started(&name);
@@ -344,21 +344,21 @@ pub(super) fn has_catch_up_newcomers<'a>(draft: &Draft<'_>, claimed: impl IntoIt
 fn needs_accepted_revision(draft: &Draft<'_>, accepted: &Run, name: &str) -> bool {
     let state = &draft.state;
     let (Some(record), Some(latest)) = (state.members.get(name), state.run()) else { return true };
-    if record.failed_in == accepted.number || record.stage.has_pending_rollback() {
+    if record.failed_in == accepted.number || record.phase.has_pending_rollback() {
         return false;
     }
     let had_revision = record.healthy_revision.as_ref() == Some(&accepted.revision);
-    match record.stage {
+    match record.phase {
         // The member was withdrawn and is selected again.
-        MemberStage::Withdrawing => true,
-        MemberStage::Skipped => {
+        MemberPhase::Withdrawing => true,
+        MemberPhase::Skipped => {
             let reported = draft.inputs.report(name);
             reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Observed)
         }
-        MemberStage::Applying { .. } => record.run < latest.number,
+        MemberPhase::Applying { .. } => record.run < latest.number,
         _ if had_revision => false,
         // A record that is older than the accepted run means that neither that run nor a later one reached the member.
-        MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. } => record.run < accepted.number,
+        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.run < accepted.number,
         // Check whether the member ran the revision when it was last observed.
         _ => {
             let runs_revision = |previous: &PreviousState| draft.inputs.runs_revision(accepted, name, &previous.images);

@@ -4,7 +4,7 @@
 use super::draft::Draft;
 use crate::common::format;
 use crate::model::decision::EventKind;
-use crate::{Clock, Millis, Stage};
+use crate::{Clock, Millis, RunPhase};
 
 /// Returns whether the timer has expired.
 pub(super) fn is_expired(clock: Clock, now: Millis) -> bool {
@@ -18,7 +18,7 @@ pub(super) fn start_timer(draft: &mut Draft<'_>, is_last_step: bool, pause_secon
     let ends_at = now + i64::from(pause_seconds) * 1000;
     let clock = Clock::Running { ends_at };
     if let Some(run) = draft.active_run_mut() {
-        run.stage = if is_last_step { Stage::Soaking(clock) } else { Stage::Pausing(clock) };
+        run.phase = if is_last_step { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
         run.gating.started_at = now;
     }
     let (reason, label) = if is_last_step { ("SoakStarted", "Soak") } else { ("PauseStarted", "Pause") };
@@ -36,7 +36,7 @@ pub(super) fn start_timer(draft: &mut Draft<'_>, is_last_step: bool, pause_secon
 pub(super) fn set_timer_stopped(draft: &mut Draft<'_>, stopped: bool) {
     let now = draft.inputs.now;
     let Some(run) = draft.active_run_mut() else { return };
-    if let Stage::Pausing(clock) | Stage::Soaking(clock) = &mut run.stage {
+    if let RunPhase::Pausing(clock) | RunPhase::Soaking(clock) = &mut run.phase {
         *clock = match *clock {
             Clock::Running { ends_at } if stopped => Clock::Stopped { remaining_millis: (ends_at - now).max(0) },
             Clock::Stopped { remaining_millis } if !stopped => Clock::Running { ends_at: now + remaining_millis },

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Inputs, Map, MemberRecord, MemberStage, Run};
+use crate::{Inputs, Map, MemberPhase, MemberRecord, Run};
 
 /// The delivery of one revision to the members of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,54 +48,54 @@ impl Campaign {
         self.members.get(self.wave_end..).unwrap_or_default()
     }
 
-    /// Returns a member's stage in the run.
-    pub(crate) fn stage_of(&self, records: &Map<MemberRecord>, member: &str) -> MemberStage {
-        records.get(member).map_or(MemberStage::Planned, |record| self.run.stage_of(record))
+    /// Returns a member's phase in the run.
+    pub(crate) fn phase_of(&self, records: &Map<MemberRecord>, member: &str) -> MemberPhase {
+        records.get(member).map_or(MemberPhase::Planned, |record| self.run.phase_of(record))
     }
 
-    /// Returns the planned members whose stage matches `predicate`.
-    fn members_in_stage<'a>(
+    /// Returns the planned members whose phase matches `predicate`.
+    fn members_in_phase<'a>(
         &'a self,
         records: &Map<MemberRecord>,
-        predicate: impl Fn(MemberStage) -> bool,
+        predicate: impl Fn(MemberPhase) -> bool,
     ) -> Vec<&'a str> {
-        self.members.iter().map(String::as_str).filter(|name| predicate(self.stage_of(records, name))).collect()
+        self.members.iter().map(String::as_str).filter(|name| predicate(self.phase_of(records, name))).collect()
     }
 
     /// Returns the planned members that failed in the run and were assigned a rollback.
     pub(crate) fn failed_members(&self, records: &Map<MemberRecord>) -> Vec<&str> {
-        self.members_in_stage(records, MemberStage::is_rollback_assigned)
+        self.members_in_phase(records, MemberPhase::is_rollback_assigned)
     }
 
     /// Returns the planned members that failed and have rolled back.
     pub(crate) fn rolled_back_members(&self, records: &Map<MemberRecord>) -> Vec<&str> {
-        self.members_in_stage(records, |stage| matches!(stage, MemberStage::RolledBack { .. }))
+        self.members_in_phase(records, |phase| matches!(phase, MemberPhase::RolledBack { .. }))
     }
 
     /// Returns the planned members that have neither reached the revision nor failed. After a successful run, these are
     /// the deferred members.
     pub(crate) fn pending_members(&self, records: &Map<MemberRecord>) -> Vec<&str> {
-        self.members_in_stage(records, |stage| {
-            let has_converged = matches!(stage, MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. });
-            !has_converged && !stage.is_rollback_assigned()
+        self.members_in_phase(records, |phase| {
+            let has_converged = matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
+            !has_converged && !phase.is_rollback_assigned()
         })
     }
 
     /// Returns the planned members that still need the revision and have not been assigned it.
     pub(crate) fn unassigned_members(&self, records: &Map<MemberRecord>) -> Vec<&str> {
-        self.members_in_stage(records, |stage| !stage.is_assigned() && !stage.is_rollback_assigned())
+        self.members_in_phase(records, |phase| !phase.is_assigned() && !phase.is_rollback_assigned())
     }
 
     /// Splits the pending members into `(unreachable or updating, cordoned)`.
     pub(crate) fn deferred_members(&self, records: &Map<MemberRecord>, inputs: &Inputs) -> (Vec<&str>, Vec<&str>) {
         self.pending_members(records)
             .into_iter()
-            .partition(|name| !inputs.is_blocked_by_cordon(name, self.stage_of(records, name)))
+            .partition(|name| !inputs.is_blocked_by_cordon(name, self.phase_of(records, name)))
     }
 
     /// Returns the planned members that are healthy at the revision but still run pods of an older template.
     pub(crate) fn partial_members(&self, records: &Map<MemberRecord>) -> Vec<&str> {
-        let mut healthy = self.members_in_stage(records, |stage| matches!(stage, MemberStage::Healthy { .. }));
+        let mut healthy = self.members_in_phase(records, |phase| matches!(phase, MemberPhase::Healthy { .. }));
         healthy.retain(|name| records.get(*name).is_some_and(|record| record.partial));
         healthy
     }

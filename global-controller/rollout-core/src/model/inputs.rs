@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hub::{MemberInfo, Reachability};
 use crate::{
-    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberStage, Millis, Problem, ReceivedAlerts, Rollout, Run, Samples,
+    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberPhase, Millis, Problem, ReceivedAlerts, Rollout, Run, Samples,
 };
 
 /// The inputs of a decision about one rollout, other than its state.
@@ -217,8 +217,8 @@ impl Inputs {
 
     /// Returns whether a cordon prevents assigning the revision to a member. A member that was already assigned
     /// continues.
-    pub(crate) fn is_blocked_by_cordon(&self, member: &str, stage: MemberStage) -> bool {
-        self.is_cordoned(member) && !stage.is_assigned()
+    pub(crate) fn is_blocked_by_cordon(&self, member: &str, phase: MemberPhase) -> bool {
+        self.is_cordoned(member) && !phase.is_assigned()
     }
 
     /// Returns the member's committed assignment and its report on that assignment, matched by the assignment fence. A

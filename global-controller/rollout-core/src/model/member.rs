@@ -1,7 +1,7 @@
 //! The persisted state of one member in a rollout.
 //!
 //! Starting a run does not rewrite these records. Each record carries the number of the run that it refers to, and a
-//! record from another run counts as [`MemberStage::Planned`].
+//! record from another run counts as [`MemberPhase::Planned`].
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use crate::{Millis, OnConflict, Stability};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRecord {
-    /// The number of the run that `stage` refers to.
+    /// The number of the run that `phase` refers to.
     pub run: i64,
-    /// The member's stage in that run.
-    pub stage: MemberStage,
+    /// The member's phase in that run.
+    pub phase: MemberPhase,
     /// The member's state before its first update since the rollout last succeeded or was rolled back. A superseding
     /// run never overwrites it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,10 +128,10 @@ pub enum UpdateStatus {
     Yes,
 }
 
-/// The stage of a member in a run.
+/// The phase of a member in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "name")]
-pub enum MemberStage {
+pub enum MemberPhase {
     /// The member has no assignment in this run.
     #[default]
     Planned,
@@ -183,7 +183,7 @@ impl MemberRecord {
 
     /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.updated != UpdateStatus::No && matches!(self.stage, MemberStage::Applying { .. })
+        self.updated != UpdateStatus::No && matches!(self.phase, MemberPhase::Applying { .. })
     }
 
     /// Discards the previous state, so that the next observation becomes the rollback target.
@@ -202,13 +202,13 @@ impl MemberRecord {
         if self.run == number {
             return;
         }
-        if self.run <= settled_run && !self.stage.has_pending_rollback() && !self.is_unproven() {
+        if self.run <= settled_run && !self.phase.has_pending_rollback() && !self.is_unproven() {
             self.forget_previous();
         } else if self.updated == UpdateStatus::Maybe {
             self.updated = UpdateStatus::Yes;
         }
         self.run = number;
-        self.stage = MemberStage::Planned;
+        self.phase = MemberPhase::Planned;
         self.ready_since = None;
         self.stability = Stability::default();
         self.idle = false;
@@ -217,7 +217,7 @@ impl MemberRecord {
     }
 }
 
-impl MemberStage {
+impl MemberPhase {
     /// Returns whether the member was assigned the revision, healthy or not.
     pub fn is_assigned(self) -> bool {
         matches!(self, Self::Applying { .. } | Self::Healthy { .. } | Self::Unhealthy { .. })
@@ -228,7 +228,7 @@ impl MemberStage {
         matches!(self, Self::Applying { .. } | Self::Unhealthy { .. })
     }
 
-    /// Returns the stage with an updating member's timer restarted at `since`.
+    /// Returns the phase with an updating member's timer restarted at `since`.
     pub(crate) fn restarted_at(self, since: Millis) -> Self {
         match self {
             Self::Applying { .. } => Self::Applying { since },

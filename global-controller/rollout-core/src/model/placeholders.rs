@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crds::{CLUSTER_PLACEHOLDER, Content, ObjectRef, Payload};
 
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{Gate, Inputs, MemberRecord, Query, Run, Stage, Template, UpdateStatus};
+use crate::{Gate, Inputs, MemberRecord, Query, Run, RunPhase, Template, UpdateStatus};
 
 impl Run {
     /// Renders a query template for one member, or for all members.
@@ -47,11 +47,11 @@ impl Run {
         record: Option<&MemberRecord>,
         inputs: &Inputs,
     ) -> Option<String> {
-        let gate = match self.stage {
+        let gate = match self.phase {
             // Nothing delays the return of a changed member to the accepted revision.
-            Stage::Succeeded if record.is_some_and(|record| record.updated != UpdateStatus::No) => return None,
+            RunPhase::Succeeded if record.is_some_and(|record| record.updated != UpdateStatus::No) => return None,
             // The gate of a finished run no longer follows the spec, but correcting the spec must end the hold.
-            Stage::Succeeded => {
+            RunPhase::Succeeded => {
                 let analysis = inputs.desired.rollout()?.analysis.as_ref();
                 Cow::Owned(Gate::of(analysis, &self.payload, self.gating.defaults.as_ref())?)
             }

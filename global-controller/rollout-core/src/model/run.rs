@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    AssignmentPolicy, FailureRules, Gate, GateDefaults, MemberRecord, MemberStage, Millis, OnConflict, Payload,
+    AssignmentPolicy, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis, OnConflict, Payload,
     QueryEvidence, Rollout, Step, Weight,
 };
 
@@ -29,8 +29,8 @@ pub struct Run {
     pub finished_at: Option<Millis>,
     /// The 0-based index of the current step, or `steps.len()` after the explicit steps (see [`Run::is_past_steps`]).
     pub step: usize,
-    /// The stage of the run within its step.
-    pub stage: Stage,
+    /// The phase of the run within its step.
+    pub phase: RunPhase,
     /// The last seen strategy from the spec.
     #[serde(flatten)]
     pub strategy: Strategy,
@@ -249,10 +249,10 @@ pub enum FailureCause {
     Gate,
 }
 
-/// The stage of a run within its step.
+/// The phase of a run within its step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "name", content = "clock")]
-pub enum Stage {
+pub enum RunPhase {
     /// The members of the step are being updated.
     Updating,
     /// The step is in its pause. All updated members were healthy when the pause started.
@@ -276,8 +276,8 @@ pub enum Stage {
     Failed,
 }
 
-impl Stage {
-    /// Returns the name of the stage, for tools that display the history.
+impl RunPhase {
+    /// Returns the name of the phase, for tools that display the history.
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::Updating => "Updating",
@@ -321,7 +321,7 @@ impl Run {
             started_at,
             finished_at: None,
             step: 0,
-            stage: Stage::Updating,
+            phase: RunPhase::Updating,
             strategy: Strategy::default(),
             limits: Limits::default(),
             failures: 0,
@@ -340,10 +340,10 @@ impl Run {
         }
     }
 
-    /// Returns the stage in this run of the member with this record.
-    pub(crate) fn stage_of(&self, record: &MemberRecord) -> MemberStage {
-        let is_current = record.run == self.number || record.stage == MemberStage::Withdrawing;
-        if is_current { record.stage } else { MemberStage::Planned }
+    /// Returns the phase in this run of the member with this record.
+    pub(crate) fn phase_of(&self, record: &MemberRecord) -> MemberPhase {
+        let is_current = record.run == self.number || record.phase == MemberPhase::Withdrawing;
+        if is_current { record.phase } else { MemberPhase::Planned }
     }
 
     /// Returns the policy of an `Apply` assignment until the member has converged.
@@ -372,12 +372,15 @@ impl Run {
 
     /// Returns whether the run has ended.
     pub fn is_finished(&self) -> bool {
-        matches!(self.stage, Stage::Succeeded | Stage::Halted | Stage::RolledBack | Stage::Failed)
+        matches!(self.phase, RunPhase::Succeeded | RunPhase::Halted | RunPhase::RolledBack | RunPhase::Failed)
     }
 
     /// Returns whether the run is progressing through its steps.
     pub fn is_progressing(&self) -> bool {
-        matches!(self.stage, Stage::Updating | Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_))
+        matches!(
+            self.phase,
+            RunPhase::Updating | RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_)
+        )
     }
 
     /// Returns whether the current step requires approval.
@@ -410,7 +413,7 @@ impl Run {
 
     /// Returns whether the run failed or was aborted, which quarantines its revision, or was reverted.
     pub fn is_failed_or_aborted(&self) -> bool {
-        self.is_rolled_back() || matches!(self.stage, Stage::Finishing | Stage::Halted)
+        self.is_rolled_back() || matches!(self.phase, RunPhase::Finishing | RunPhase::Halted)
     }
 
     /// Formats the member failures: "2 clusters failed, 1 allowed; first failure: cluster m1 was unhealthy for 60s".
@@ -444,12 +447,12 @@ impl Run {
 
     /// Returns whether members that were or will be assigned the revision can still fail in this run.
     pub(crate) fn evaluates_members(&self) -> bool {
-        self.is_progressing() || matches!(self.stage, Stage::Finishing | Stage::Succeeded)
+        self.is_progressing() || matches!(self.phase, RunPhase::Finishing | RunPhase::Succeeded)
     }
 
     /// Returns whether the run succeeded and lets late or deferred members catch up.
     pub(crate) fn allows_catch_up(&self) -> bool {
-        self.stage == Stage::Succeeded && self.failures <= self.limits.failures && self.has_complete_payload()
+        self.phase == RunPhase::Succeeded && self.failures <= self.limits.failures && self.has_complete_payload()
     }
 
     /// Returns whether the run's payload is complete. For an adopted run, the images may be unknown or known only for
@@ -460,7 +463,7 @@ impl Run {
 
     /// Returns whether the run is rolling back or was rolled back, completely or not.
     pub fn is_rolled_back(&self) -> bool {
-        matches!(self.stage, Stage::RollingBack | Stage::RolledBack | Stage::Failed)
+        matches!(self.phase, RunPhase::RollingBack | RunPhase::RolledBack | RunPhase::Failed)
     }
 }
 
@@ -475,7 +478,7 @@ mod tests {
         let workload = json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}});
         let record = json!({
             "number": 2, "revision": "r", "payload": workload, "startedAt": 1, "step": 0,
-            "stage": {"name": "rollingBack"}, "steps": [], "soakSeconds": 3, "maxConcurrency": "25%", "concurrencyLimit": 4,
+            "phase": {"name": "rollingBack"}, "steps": [], "soakSeconds": 3, "maxConcurrency": "25%", "concurrencyLimit": 4,
             "failureRules": FailureRules::default(), "failureLimit": 5, "failures": 6, "unreachableLimit": 7,
             "unreachablePeak": 8, "caughtUp": 0, "changedMembers": true, "paused": true, "onDrift": "Report",
             "abortedBy": "ann", "retry": false, "retrySince": 0, "skipsPreflight": true, "gateStartedAt": 9, "gateEndedAt": 10,

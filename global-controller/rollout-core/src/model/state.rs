@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Alerts;
 use crate::model::actions::ActionLog;
 use crate::model::campaign::CampaignKind;
-use crate::{Campaign, History, Map, MemberRecord, MemberStage, Millis, Run, SeenSpec, Stage};
+use crate::{Campaign, History, Map, MemberPhase, MemberRecord, Millis, Run, RunPhase, SeenSpec};
 
 /// The maximum number of quarantined revisions. The oldest is evicted first.
 pub(crate) const MAX_QUARANTINED: usize = 64;
@@ -145,9 +145,9 @@ impl RolloutState {
         self.latest.as_ref().map_or(&[], Campaign::started_members)
     }
 
-    /// Returns a member's stage in the latest run.
-    pub fn stage_of(&self, member: &str) -> MemberStage {
-        self.latest.as_ref().map_or(MemberStage::Planned, |latest| latest.stage_of(&self.members, member))
+    /// Returns a member's phase in the latest run.
+    pub fn phase_of(&self, member: &str) -> MemberPhase {
+        self.latest.as_ref().map_or(MemberPhase::Planned, |latest| latest.phase_of(&self.members, member))
     }
 
     /// Returns whether the rollout is deleted and all members have forgotten it, so that its records can be removed.
@@ -165,7 +165,7 @@ impl RolloutState {
     /// Returns whether the rollout has, or may have, changed a member from its previous state.
     pub(crate) fn is_updated(&self, record: &MemberRecord) -> bool {
         let unsettled =
-            record.run > self.header.settled_run || record.stage.has_pending_rollback() || record.is_unproven();
+            record.run > self.header.settled_run || record.phase.has_pending_rollback() || record.is_unproven();
         record.updated != crate::UpdateStatus::No && unsettled
     }
 
@@ -179,12 +179,12 @@ impl RolloutState {
 
     /// Returns the latest run if it is rolling back.
     pub(crate) fn rolling_back_run(&self) -> Option<&Run> {
-        self.run().filter(|run| run.stage == Stage::RollingBack)
+        self.run().filter(|run| run.phase == RunPhase::RollingBack)
     }
 
     /// Returns the members that are excluded from the plan because they lack the workload.
     pub(crate) fn skipped_members(&self) -> Vec<&str> {
-        let is_skipped = |name: &&str| self.stage_of(name) == MemberStage::Skipped;
+        let is_skipped = |name: &&str| self.phase_of(name) == MemberPhase::Skipped;
         self.members.keys().map(String::as_str).filter(is_skipped).collect()
     }
 }

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use crds::{OnDrift, Revision};
 
 use super::waves::raise_limits;
-use crate::{Campaign, OnConflict, Payload, RolloutState, Run, Stage, Strategy};
+use crate::{Campaign, OnConflict, Payload, RolloutState, Run, RunPhase, Strategy};
 
 /// Returns the current catch-up, or a new empty one, if the latest run failed and the accepted revision may still be
 /// delivered.
 pub(crate) fn catch_up_after_failure(state: &RolloutState) -> Option<Campaign> {
-    let latest = state.run().filter(|run| matches!(run.stage, Stage::RolledBack | Stage::Failed | Stage::Halted))?;
+    let latest =
+        state.run().filter(|run| matches!(run.phase, RunPhase::RolledBack | RunPhase::Failed | RunPhase::Halted))?;
     let revision = state.header.accepted_revision.as_ref().filter(|accepted| **accepted != latest.revision)?;
     if state.header.quarantine.contains(revision) {
         return None;
@@ -31,7 +32,7 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
     Some(Run {
         finished_at: successful_run.finished_at,
         step: latest.strategy.steps.len(),
-        stage: Stage::Succeeded,
+        phase: RunPhase::Succeeded,
         changed_members: true,
         // The latest run failed, so drift is only reported once a member has converged (rule 22).
         strategy: Strategy { on_drift: OnDrift::Report, on_conflict: OnConflict::Reject, ..latest.strategy.clone() },

@@ -6,7 +6,7 @@ use super::catch_up::catch_up_after_failure;
 use super::selection::select_members;
 use crate::model::claims::targets_of;
 use crate::{
-    Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, Stage, Target, claim_of, targets,
+    Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target, claim_of, targets,
 };
 
 /// A rollout that could start if it acquired its claims.
@@ -59,7 +59,7 @@ impl ClaimAvailability {
 
 /// Returns the objects of the accepted revision, if a catch-up to it is possible.
 pub fn catch_up_targets(state: &RolloutState) -> Vec<Target> {
-    if let Some(run) = state.run().filter(|run| run.stage == Stage::Succeeded) {
+    if let Some(run) = state.run().filter(|run| run.phase == RunPhase::Succeeded) {
         return targets_of(&run.payload);
     }
     catch_up_after_failure(state).map_or_else(Vec::new, |campaign| targets_of(&campaign.run.payload))

@@ -8,8 +8,8 @@ use crds::Verdict;
 use crate::analysis::{GateEvaluation, MAX_COMPARED};
 use crate::{
     Campaign, Claims, Clock, DesiredState, DueMeasurements, Gate, HubInfo, Inputs, Map, Measurement,
-    MeasurementRequest, MemberInfo, MemberRecord, MemberStage, Millis, Reachability, ReceivedAlerts, RolloutState, Run,
-    Sample, SampleKey, Samples, Stage, Template, measurements_due,
+    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Millis, Reachability, ReceivedAlerts, RolloutState, Run,
+    RunPhase, Sample, SampleKey, Samples, Template, measurements_due,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -177,10 +177,10 @@ impl GateBacktest {
         let mut state = RolloutState::new("", "");
         let mut run = self.campaign.run.clone();
         let clock = Clock::Running { ends_at: started_at + i64::from(run.pause_seconds()) * 1000 };
-        run.stage = if run.is_past_steps() { Stage::Soaking(clock) } else { Stage::Pausing(clock) };
+        run.phase = if run.is_past_steps() { RunPhase::Soaking(clock) } else { RunPhase::Pausing(clock) };
         (run.started_at, run.gating.started_at) = (started_at, started_at);
         let healthy =
-            MemberRecord { stage: MemberStage::Healthy { since: started_at }, ..MemberRecord::new(run.number) };
+            MemberRecord { phase: MemberPhase::Healthy { since: started_at }, ..MemberRecord::new(run.number) };
         state.members = self.campaign.started_members().iter().map(|name| (name.clone(), healthy.clone())).collect();
         state.latest = Some(Campaign { run, ..self.campaign.clone() });
         state

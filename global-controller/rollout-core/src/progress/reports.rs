@@ -2,7 +2,7 @@
 
 use crds::{Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus};
 
-use crate::{Inputs, MemberStage, Run};
+use crate::{Inputs, MemberPhase, Run};
 
 /// A member and the latest report of its agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,17 +17,17 @@ pub struct MemberProblem {
     pub cause: String,
 }
 
-/// Returns the member's report on the assignment that its stage refers to. Reports for another run, revision or intent
+/// Returns the member's report on the assignment that its phase refers to. Reports for another run, revision or intent
 /// are ignored.
 pub(crate) fn current_report<'a>(
     run: &Run,
     name: &str,
-    stage: MemberStage,
+    phase: MemberPhase,
     inputs: &'a Inputs,
 ) -> Option<(&'a RolloutAssignment, &'a RolloutAssignmentStatus)> {
     let (assignment, report) = inputs.report(name)?;
     let spec = &assignment.spec;
-    let intent = if stage.is_assigned() { Intent::Apply } else { Intent::Observe };
+    let intent = if phase.is_assigned() { Intent::Apply } else { Intent::Observe };
     let is_current = spec.intent == intent && spec.rollout.run == run.number && spec.revision == run.revision;
     let is_complete = report.outcome != ReportOutcome::Observed || report.workload.is_some();
     (is_current && is_complete).then_some((assignment, report))

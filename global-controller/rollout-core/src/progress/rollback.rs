@@ -10,7 +10,7 @@ use crds::{
 
 use super::reports::confirms_applied;
 use crate::common::member_groups::MemberGroups;
-use crate::{Inputs, MemberInfo, MemberRecord, MemberStage, Millis, Reachability, RolloutState, Run, UpdateStatus};
+use crate::{Inputs, MemberInfo, MemberPhase, MemberRecord, Millis, Reachability, RolloutState, Run, UpdateStatus};
 
 /// The rollback category of an updated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,7 +92,7 @@ impl RollbackProgress {
         let record = state.members.get(name).filter(|record| state.is_updated(record));
         let found = record.filter(|_| inputs.has_agent(name));
         let (category, due) = found.map_or((None, None), |record| {
-            let (category, due) = categorize(name, record.stage, self.deadline_millis, inputs);
+            let (category, due) = categorize(name, record.phase, self.deadline_millis, inputs);
             (Some(category), due)
         });
         self.groups.set(position, category, due);
@@ -115,15 +115,15 @@ fn deadline_millis(state: &RolloutState) -> Millis {
 
 fn categorize(
     name: &str,
-    stage: MemberStage,
+    phase: MemberPhase,
     deadline_millis: Millis,
     inputs: &Inputs,
 ) -> (RollbackCategory, Option<Millis>) {
-    let since = match stage {
-        MemberStage::RolledBack { .. } => return (RollbackCategory::RolledBack, None),
-        MemberStage::Deferred => return (RollbackCategory::Deferred, None),
+    let since = match phase {
+        MemberPhase::RolledBack { .. } => return (RollbackCategory::RolledBack, None),
+        MemberPhase::Deferred => return (RollbackCategory::Deferred, None),
         // The member could not report while there was no leader.
-        MemberStage::RollingBack { since } => since.max(inputs.leading_since),
+        MemberPhase::RollingBack { since } => since.max(inputs.leading_since),
         _ if inputs.is_unreachable(name) => return (RollbackCategory::UnassignedUnreachable, None),
         _ => return (RollbackCategory::Unassigned, None),
     };
@@ -184,7 +184,7 @@ pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &'
                 || inputs.runs_revision(run, name, &previous.images)
         };
         record.run == run.number
-            && record.stage.is_rollback_assigned()
+            && record.phase.is_rollback_assigned()
             && record.previous.as_ref().is_some_and(is_revision)
             // With overrides, a new revision may leave a member at the content of the accepted one.
             && record.accepted_hash != Some(content_hash(run, name, inputs))

@@ -11,8 +11,8 @@ use crate::common::format;
 use crate::common::member_groups::MemberGroups;
 use crate::model::stability::{Instability, MAX_POD_FAILURES};
 use crate::{
-    Campaign, FailureRules, Inputs, Map, MemberRecord, MemberStage, Millis, Outage, Reachability, RollbackCheck, Run,
-    Stage,
+    Campaign, FailureRules, Inputs, Map, MemberPhase, MemberRecord, Millis, Outage, Reachability, RollbackCheck, Run,
+    RunPhase,
 };
 
 /// How long a member's report may take to arrive after its first heartbeat. Equal to the unreachable timeout.
@@ -111,7 +111,7 @@ impl TallyKey {
         Self {
             number: run.number,
             is_finished: run.is_finished(),
-            has_succeeded: run.stage == Stage::Succeeded,
+            has_succeeded: run.phase == RunPhase::Succeeded,
             rules: run.strategy.failure_rules,
             leading_since: inputs.leading_since,
         }
@@ -261,9 +261,9 @@ fn categorize_member(
     record: &MemberRecord,
     inputs: &Inputs,
 ) -> (MemberCategory, CounterFlags, Option<Millis>) {
-    let (now, stage) = (inputs.now, run.stage_of(record));
-    if stage.is_rollback_assigned() {
-        let (category, due) = rollback_category(run, name, stage, inputs);
+    let (now, phase) = (inputs.now, run.phase_of(record));
+    if phase.is_rollback_assigned() {
+        let (category, due) = rollback_category(run, name, phase, inputs);
         return (category, CounterFlags::default(), due);
     }
     if let Some(deadline) = earlier_rollback_deadline(run, name, record, inputs).filter(|deadline| *deadline > now) {
@@ -273,64 +273,64 @@ fn categorize_member(
             Reachability::Reachable => (MemberCategory::EarlierRollback, CounterFlags::default(), Some(deadline)),
         };
     }
-    if inputs.is_blocked_by_cordon(name, stage) {
+    if inputs.is_blocked_by_cordon(name, phase) {
         return (MemberCategory::Cordoned, CounterFlags::default(), None);
     }
-    let (unreachable, is_idle) = (inputs.is_unreachable(name), is_idle_after_run(run, stage, record));
+    let (unreachable, is_idle) = (inputs.is_unreachable(name), is_idle_after_run(run, phase, record));
     let flags = CounterFlags {
-        assigned: stage.is_assigned(),
-        updating: stage.is_updating() && !unreachable && !is_idle,
-        unreachable_updating: stage.is_updating() && unreachable,
+        assigned: phase.is_assigned(),
+        updating: phase.is_updating() && !unreachable && !is_idle,
+        unreachable_updating: phase.is_updating() && unreachable,
         awaits_pod_deletion_again: false,
     };
     match inputs.reachability(name) {
         // A member that has not uploaded its assignments may also have been assigned the revision.
-        Reachability::Unreachable if stage.is_assigned() || !inputs.has_uploaded(name) => {
+        Reachability::Unreachable if phase.is_assigned() || !inputs.has_uploaded(name) => {
             return (MemberCategory::UnreachableAssigned, flags, None);
         }
         Reachability::Unreachable => return (MemberCategory::UnreachableUnassigned, flags, None),
         Reachability::Unknown => return (MemberCategory::AwaitingHeartbeat, flags, None),
-        Reachability::Reachable if !stage.is_assigned() && inputs.is_agent_too_old(run, name) => {
+        Reachability::Reachable if !phase.is_assigned() && inputs.is_agent_too_old(run, name) => {
             return (MemberCategory::AgentTooOld, flags, None);
         }
         Reachability::Reachable => {}
     }
-    let outcome = current_report(run, name, stage, inputs).map(|(_, report)| report.outcome);
+    let outcome = current_report(run, name, phase, inputs).map(|(_, report)| report.outcome);
     // A member without the workload has nothing that could fail or roll back.
-    let fails_at = fails_at(run, stage, record, (outcome, inputs.leading_since));
+    let fails_at = fails_at(run, phase, record, (outcome, inputs.leading_since));
     let fails_at = fails_at.filter(|_| outcome != Some(ReportOutcome::WorkloadMissing));
     let has_failed = fails_at.is_some_and(|at| at <= now);
-    let ready_at = record.ready_since.filter(|_| stage.is_updating());
+    let ready_at = record.ready_since.filter(|_| phase.is_updating());
     let ready_at = ready_at.map(|since| since + run.strategy.failure_rules.min_ready_millis()).filter(|at| *at > now);
     let due = fails_at.filter(|_| !has_failed).into_iter().chain(ready_at).min();
-    let category = match (stage, outcome) {
-        (MemberStage::Healthy { .. }, _) => MemberCategory::Healthy,
+    let category = match (phase, outcome) {
+        (MemberPhase::Healthy { .. }, _) => MemberCategory::Healthy,
         (_, Some(ReportOutcome::WorkloadMissing)) => MemberCategory::WorkloadMissing,
-        (MemberStage::Applying { .. }, _) if has_failed => MemberCategory::Overdue,
-        (MemberStage::Unhealthy { .. }, _) if has_failed => MemberCategory::UnhealthyTooLong,
+        (MemberPhase::Applying { .. }, _) if has_failed => MemberCategory::Overdue,
+        (MemberPhase::Unhealthy { .. }, _) if has_failed => MemberCategory::UnhealthyTooLong,
         (_, Some(ReportOutcome::Rejected)) => MemberCategory::Rejected,
         (_, Some(ReportOutcome::ManagedByGitOps)) => MemberCategory::ManagedByGitOps,
-        (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, Some(ReportOutcome::ManualPodDeletion)) => {
+        (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, Some(ReportOutcome::ManualPodDeletion)) => {
             return (
                 MemberCategory::AwaitingPodDeletion,
                 CounterFlags { awaits_pod_deletion_again: is_idle, ..flags },
                 due,
             );
         }
-        (MemberStage::Unhealthy { .. }, _) if record.ready_since.is_none() => MemberCategory::Unhealthy,
-        (MemberStage::Applying { .. } | MemberStage::Unhealthy { .. }, _) => MemberCategory::Applying,
-        (MemberStage::Observing, _) if run.find_unresolved(name, Some(record), inputs).is_some() => {
+        (MemberPhase::Unhealthy { .. }, _) if record.ready_since.is_none() => MemberCategory::Unhealthy,
+        (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, _) => MemberCategory::Applying,
+        (MemberPhase::Observing, _) if run.find_unresolved(name, Some(record), inputs).is_some() => {
             MemberCategory::PlaceholderUnresolved
         }
-        (MemberStage::Observing, Some(ReportOutcome::Observed)) => MemberCategory::Ready,
-        (MemberStage::Observing, _) => MemberCategory::Observing,
+        (MemberPhase::Observing, Some(ReportOutcome::Observed)) => MemberCategory::Ready,
+        (MemberPhase::Observing, _) => MemberCategory::Observing,
         _ => MemberCategory::NotRequested,
     };
     (category, flags, due)
 }
 
-fn rollback_category(run: &Run, name: &str, stage: MemberStage, inputs: &Inputs) -> (MemberCategory, Option<Millis>) {
-    let MemberStage::RollingBack { since } = stage else { return (MemberCategory::RollbackEnded, None) };
+fn rollback_category(run: &Run, name: &str, phase: MemberPhase, inputs: &Inputs) -> (MemberCategory, Option<Millis>) {
+    let MemberPhase::RollingBack { since } = phase else { return (MemberCategory::RollbackEnded, None) };
     let deadline = since.max(inputs.leading_since) + run.strategy.failure_rules.deadline_millis();
     if deadline > inputs.now && !inputs.is_unreachable(name) {
         (MemberCategory::RollingBack, Some(deadline))
@@ -341,10 +341,10 @@ fn rollback_category(run: &Run, name: &str, stage: MemberStage, inputs: &Inputs)
 
 /// Returns whether a member was healthy in a finished run and now has unrepaired drift or needs manual pod deletion
 /// again. No update is in progress on such a member.
-fn is_idle_after_run(run: &Run, stage: MemberStage, record: &MemberRecord) -> bool {
+fn is_idle_after_run(run: &Run, phase: MemberPhase, record: &MemberRecord) -> bool {
     run.is_finished()
         && (record.drifted || record.awaits_pod_deletion)
-        && matches!(stage, MemberStage::Unhealthy { .. })
+        && matches!(phase, MemberPhase::Unhealthy { .. })
 }
 
 /// Returns the time until which an earlier run's rollback blocks new assignments to a member. The block lasts
@@ -357,9 +357,9 @@ pub(crate) fn earlier_rollback_deadline(
     record: &MemberRecord,
     inputs: &Inputs,
 ) -> Option<Millis> {
-    match record.stage {
-        _ if record.run == run.number || !record.stage.has_pending_rollback() => None,
-        MemberStage::RollingBack { since } if inputs.is_reachable(name) => {
+    match record.phase {
+        _ if record.run == run.number || !record.phase.has_pending_rollback() => None,
+        MemberPhase::RollingBack { since } if inputs.is_reachable(name) => {
             Some(since.max(inputs.leading_since) + run.strategy.failure_rules.deadline_millis())
         }
         _ => Some(Millis::MAX),
@@ -374,23 +374,23 @@ pub(crate) fn earlier_rollback_deadline(
 /// out.
 fn fails_at(
     run: &Run,
-    stage: MemberStage,
+    phase: MemberPhase,
     record: &MemberRecord,
     (outcome, leading_since): (Option<ReportOutcome>, Millis),
 ) -> Option<Millis> {
-    let at = match stage {
+    let at = match phase {
         // After the run ends, only members that were never healthy in it can fail.
-        MemberStage::Unhealthy { .. } if run.is_finished() || record.ready_since.is_some() => return None,
-        MemberStage::Applying { .. } if run.is_finished() && run.stage != Stage::Succeeded => return None,
-        MemberStage::Applying { since } if outcome.is_some_and(is_terminal_failure) => return Some(since),
+        MemberPhase::Unhealthy { .. } if run.is_finished() || record.ready_since.is_some() => return None,
+        MemberPhase::Applying { .. } if run.is_finished() && run.phase != RunPhase::Succeeded => return None,
+        MemberPhase::Applying { since } if outcome.is_some_and(is_terminal_failure) => return Some(since),
         _ if matches!(outcome, Some(ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps)) => return None,
         // The report that ends the wait for manual pod deletion has not been recorded yet.
         _ if record.awaits_pod_deletion && outcome.is_some() => return None,
-        MemberStage::Applying { since } => {
+        MemberPhase::Applying { since } => {
             let started_at = if outcome.is_some() { since } else { since.max(leading_since) };
             started_at + run.strategy.failure_rules.deadline_millis()
         }
-        MemberStage::Unhealthy { since } => unhealthy_until(since, record, &run.strategy.failure_rules),
+        MemberPhase::Unhealthy { since } => unhealthy_until(since, record, &run.strategy.failure_rules),
         _ => return None,
     };
     match record.outage {
@@ -424,9 +424,9 @@ pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureR
 
 /// Returns the time at which a member fails unless it becomes healthy first, based on its current report.
 pub(crate) fn progress_deadline(run: &Run, name: &str, record: &MemberRecord, inputs: &Inputs) -> Option<Millis> {
-    let stage = run.stage_of(record);
-    let outcome = current_report(run, name, stage, inputs).map(|(_, report)| report.outcome);
-    fails_at(run, stage, record, (outcome, inputs.leading_since))
+    let phase = run.phase_of(record);
+    let outcome = current_report(run, name, phase, inputs).map(|(_, report)| report.outcome);
+    fails_at(run, phase, record, (outcome, inputs.leading_since))
 }
 
 /// Returns whether the outcome means that the agent has stopped trying to make the member healthy.

@@ -8,7 +8,7 @@ use crds::{
 use super::belongs_to_run;
 use crate::progress::reports::proves_health;
 use crate::progress::rollback::convert_to_rollback;
-use crate::{AssignmentPolicy, MemberRecord, MemberStage, Millis, RolloutState, Run, Stage, UpdateStatus};
+use crate::{AssignmentPolicy, MemberPhase, MemberRecord, Millis, RolloutState, Run, RunPhase, UpdateStatus};
 
 /// A member as reconstructed from its uploaded assignment.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,8 +76,8 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
         record.containers = spec.images().keys().cloned().collect();
     }
     record.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));
-    record.stage = recover_stage(assignment, now);
-    if matches!(record.stage, MemberStage::Healthy { .. }) {
+    record.phase = recover_phase(assignment, now);
+    if matches!(record.phase, MemberPhase::Healthy { .. }) {
         record.healthy_revision = Some(spec.revision.clone());
         record.replaced_previous = true;
     }
@@ -90,25 +90,25 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
     if spec.intent != Intent::Withdraw && is_from_unknown_run(assignment, state) {
         // The member gets a new assignment and keeps its previous state in case it must roll back.
         record.run = state.header.runs_started;
-        record.stage = MemberStage::Planned;
+        record.phase = MemberPhase::Planned;
         record.updated = if record.updated == UpdateStatus::No { UpdateStatus::No } else { UpdateStatus::Yes };
     }
     record
 }
 
-fn recover_stage(assignment: &RolloutAssignment, now: Millis) -> MemberStage {
+fn recover_phase(assignment: &RolloutAssignment, now: Millis) -> MemberPhase {
     match assignment.spec.intent {
-        Intent::Observe => MemberStage::Observing,
+        Intent::Observe => MemberPhase::Observing,
         Intent::Apply if content_report(assignment).is_some_and(|report| proves_health(assignment, report)) => {
-            MemberStage::Healthy { since: now }
+            MemberPhase::Healthy { since: now }
         }
         // The drift policy is set to `Report` only after a member has converged. The member therefore completed this
         // assignment earlier, regardless of what it runs now.
-        Intent::Apply if assignment.spec.on_drift == OnDrift::Report => MemberStage::Unhealthy { since: now },
-        Intent::Rollback if assignment.spec.on_drift == OnDrift::Report => MemberStage::RolledBack { since: now },
-        Intent::Apply => MemberStage::Applying { since: now },
-        Intent::Rollback => MemberStage::RollingBack { since: now },
-        Intent::Withdraw => MemberStage::Withdrawing,
+        Intent::Apply if assignment.spec.on_drift == OnDrift::Report => MemberPhase::Unhealthy { since: now },
+        Intent::Rollback if assignment.spec.on_drift == OnDrift::Report => MemberPhase::RolledBack { since: now },
+        Intent::Apply => MemberPhase::Applying { since: now },
+        Intent::Rollback => MemberPhase::RollingBack { since: now },
+        Intent::Withdraw => MemberPhase::Withdrawing,
     }
 }
 
@@ -155,9 +155,9 @@ fn must_roll_back(assignment: &RolloutAssignment, state: &RolloutState) -> bool 
 
 /// Returns whether the assignment's run failed but lets healthy members keep the revision.
 fn keeps_revision(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
-    state
-        .run()
-        .is_some_and(|run| belongs_to_run(assignment, run) && matches!(run.stage, Stage::Halted | Stage::Finishing))
+    state.run().is_some_and(|run| {
+        belongs_to_run(assignment, run) && matches!(run.phase, RunPhase::Halted | RunPhase::Finishing)
+    })
 }
 
 fn adopt_as_rollback(
@@ -166,7 +166,7 @@ fn adopt_as_rollback(
     state: &RolloutState,
     now: Millis,
 ) -> AdoptedMember {
-    record.stage = MemberStage::RollingBack { since: now };
+    record.phase = MemberPhase::RollingBack { since: now };
     record.updated = UpdateStatus::Yes;
     record.policy = AssignmentPolicy::default();
     if state.run().is_some_and(|run| run.number == record.run && !run.is_rolled_back()) {

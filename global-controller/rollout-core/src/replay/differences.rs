@@ -45,8 +45,8 @@ mod tests {
 
     #[test]
     fn differences_are_listed_by_path() {
-        let left = json!({"run": {"step": 1, "stage": "Updating"}, "quarantine": ["a"], "same": [1, 2]});
-        let right = json!({"run": {"step": 2, "stage": "Updating"}, "quarantine": ["b"], "same": [1, 2], "new": true});
+        let left = json!({"run": {"step": 1, "phase": "Updating"}, "quarantine": ["a"], "same": [1, 2]});
+        let right = json!({"run": {"step": 2, "phase": "Updating"}, "quarantine": ["b"], "same": [1, 2], "new": true});
         assert_eq!(
             differences(&left, &right),
             ["new: null, replayed true", "quarantine[0]: \"a\", replayed \"b\"", "run.step: 1, replayed 2"]

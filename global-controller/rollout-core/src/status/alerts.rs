@@ -18,7 +18,7 @@ use crate::status::view::RolloutView;
 use crate::status::waiting::{catch_up_hold, select};
 use crate::{
     AlertKey, AlertKind, DesiredState, FailureCause, Inputs, Millis, PayloadDescription, RaisedAlert, RolloutState,
-    Run, Stage, WaitingOn,
+    Run, RunPhase, WaitingOn,
 };
 
 /// How long a resolved alert continues to be sent, in milliseconds. Alertmanager expires its notification log after
@@ -156,7 +156,7 @@ pub(crate) fn firing_alerts(
     }
     // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
     // fluctuate.
-    if let Some(run) = current_run.filter(|run| run.stage == Stage::AwaitingApproval && !run.strategy.paused) {
+    if let Some(run) = current_run.filter(|run| run.phase == RunPhase::AwaitingApproval && !run.strategy.paused) {
         let members = view.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
         let key = AlertKey { step: Some(run.step_number()), ..AlertKey::of(AlertKind::ApprovalWaiting, current_run) };
         add(key, WaitingOn::approval(run, members).message(name));
@@ -194,21 +194,21 @@ pub(crate) fn firing_alerts(
 /// incomplete.
 pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<AlertKey, String> {
     let is_relevant =
-        |run: &&Run| !run.failure.reverted && (run.stage == Stage::RollingBack || is_desired(run, inputs));
+        |run: &&Run| !run.failure.reverted && (run.phase == RunPhase::RollingBack || is_desired(run, inputs));
     let Some(run) = state.run().filter(|run| run.is_failed_or_aborted()).filter(is_relevant) else {
         return BTreeMap::new();
     };
-    let stage_alert = match run.stage {
-        Stage::RollingBack => Some(AlertKind::RollingBack),
-        Stage::RolledBack | Stage::Failed => Some(AlertKind::RolledBack),
+    let phase_alert = match run.phase {
+        RunPhase::RollingBack => Some(AlertKind::RollingBack),
+        RunPhase::RolledBack | RunPhase::Failed => Some(AlertKind::RolledBack),
         _ => None,
     };
     // Once the members have rolled back, the gate failure no longer needs to page anyone.
-    let gate_alert = (run.failure.cause == FailureCause::Gate && stage_alert != Some(AlertKind::RolledBack))
+    let gate_alert = (run.failure.cause == FailureCause::Gate && phase_alert != Some(AlertKind::RolledBack))
         .then_some(AlertKind::GateFailed);
-    let headline = match run.stage {
-        Stage::RollingBack => "Rolling back",
-        Stage::RolledBack | Stage::Failed => "Rolled back",
+    let headline = match run.phase {
+        RunPhase::RollingBack => "Rolling back",
+        RunPhase::RolledBack | RunPhase::Failed => "Rolled back",
         _ => "Rollout failed",
     };
     let text = format!(
@@ -216,7 +216,7 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
         run.describe_failure().trim_end_matches('.'),
         PayloadDescription::of(&run.revision, &run.payload).revision_with_content()
     );
-    stage_alert.into_iter().chain(gate_alert).map(|kind| (AlertKey::of(kind, Some(run)), text.clone())).collect()
+    phase_alert.into_iter().chain(gate_alert).map(|kind| (AlertKey::of(kind, Some(run)), text.clone())).collect()
 }
 
 /// Returns whether this run rolls out the desired revision.

@@ -14,7 +14,7 @@ use crate::planning::claims::ClaimAvailability;
 use crate::progress::rollback::{RollbackCategory, members_without_known_good};
 use crate::progress::tally::MemberCategory;
 use crate::status::waiting::NO_REPORT_YET;
-use crate::{MAX_CLUSTERS_IN_STATUS, MemberProblem, MemberSelection, Run, ShortList, Stage, select_members};
+use crate::{MAX_CLUSTERS_IN_STATUS, MemberProblem, MemberSelection, Run, RunPhase, ShortList, select_members};
 
 /// The maximum length of a member's message, as set by the schema.
 const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
@@ -182,7 +182,7 @@ fn add_unreachable_members(view: &StatusView<'_>, list: &mut ClusterList) {
     let Some(tally) = view.rollout_view.tally(CampaignKind::Latest) else { return };
     let mut unreachable = tally.groups.names(MemberCategory::UnreachableAssigned);
     unreachable.extend(tally.groups.names(MemberCategory::UnreachableUnassigned));
-    let is_tolerated = |run: &Run| run.stage == Stage::Succeeded || unreachable.len() <= run.limits.unreachable;
+    let is_tolerated = |run: &Run| run.phase == RunPhase::Succeeded || unreachable.len() <= run.limits.unreachable;
     if view.state().run().is_some_and(is_tolerated) {
         let deferred: BTreeSet<&String> = view.deferred_members().into_iter().collect();
         let names: Vec<&String> = unreachable.iter().filter(|name| deferred.contains(name)).collect();

@@ -6,7 +6,7 @@ use crate::analysis::NO_REQUESTS_MESSAGE;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::progress::tally::MemberCategory;
-use crate::{DesiredState, MemberProblem, Rollout, Run, Stage, WaitingOn};
+use crate::{DesiredState, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
 
 /// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
 const MAX_LISTED_HOOKS: usize = 12;
@@ -141,26 +141,26 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     };
     let (failed, drifted) = (view.failed_members(), &view.drifted_members);
     let (number, revision) = (run.number, run.revision.short());
-    match run.stage {
-        Stage::RollingBack | Stage::RolledBack if run.failure.reverted => {
+    match run.phase {
+        RunPhase::RollingBack | RunPhase::RolledBack if run.failure.reverted => {
             condition("Degraded", Some(false), "NotDegraded", &format!("Run {number} was reverted and has not failed"))
         }
-        Stage::RollingBack => {
+        RunPhase::RollingBack => {
             let text = format!("Run {number} (revision {revision}) is rolling back: {}", run.describe_failure());
             condition("Degraded", Some(true), "RollingBack", &text)
         }
-        Stage::RolledBack => {
+        RunPhase::RolledBack => {
             let text = format!("Run {number} (revision {revision}) was rolled back: {}", run.describe_failure());
             condition("Degraded", Some(true), rolled_back_reason(run), &text)
         }
-        Stage::Failed => {
+        RunPhase::Failed => {
             let text = format!(
                 "Run {number} (revision {revision}) failed and could not be rolled back on all clusters: {}",
                 run.describe_failure()
             );
             condition("Degraded", Some(true), "RollbackIncomplete", &text)
         }
-        Stage::Finishing | Stage::Halted => {
+        RunPhase::Finishing | RunPhase::Halted => {
             let text = format!("Run {number} (revision {revision}) failed: {}", run.describe_failure());
             condition("Degraded", Some(true), "MaxFailuresExceeded", &text)
         }
@@ -193,7 +193,7 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
     if !run.is_finished() {
         return condition("Complete", Some(false), "Running", &format!("Run {} is in progress", run.number));
     }
-    if run.stage == Stage::Halted {
+    if run.phase == RunPhase::Halted {
         return condition(
             "Complete",
             Some(false),
@@ -202,7 +202,7 @@ fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {
         );
     }
     if run.is_rolled_back() {
-        let (reason, extent) = if run.stage == Stage::Failed {
+        let (reason, extent) = if run.phase == RunPhase::Failed {
             ("RollbackIncomplete", "not fully ")
         } else {
             (rolled_back_reason(run), "")

@@ -112,8 +112,8 @@ impl<'a> RolloutView<'a> {
             return ShortList { first: rollback_problems(&first, self.inputs), total };
         }
         let to_problem = |name: &String| {
-            let stage = campaign.stage_of(&self.state.members, name);
-            member_problem(name, current_report(&campaign.run, name, stage, self.inputs).map(|(_, report)| report))
+            let phase = campaign.phase_of(&self.state.members, name);
+            member_problem(name, current_report(&campaign.run, name, phase, self.inputs).map(|(_, report)| report))
         };
         ShortList { first: first.iter().map(to_problem).collect(), total }
     }

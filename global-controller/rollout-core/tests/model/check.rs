@@ -1,6 +1,6 @@
 //! The safety guarantees, checked against the true state of the model instead of the leader's view.
 
-use rollout_core::{Command, MemberStage, RolloutState, Stage};
+use rollout_core::{Command, MemberPhase, RolloutState, RunPhase};
 use stateright::{Model as _, Path, Property};
 
 use super::setup::{Fleet, PAUSE_UNITS, initial_tag, tag_of};
@@ -49,8 +49,8 @@ pub fn properties() -> Vec<Property<Fleet>> {
         Property::always(OUTCOME, outcome_is_true),
         Property::always(SOUND, |_, state| holds(state, Guarantee::Sound)),
         Property::always(TERMINATES, liveness::terminates),
-        Property::sometimes(SUCCEEDS, |_, state| stage(state) == Some(&Stage::Succeeded)),
-        Property::sometimes(ROLLS_BACK, |_, state| stage(state) == Some(&Stage::RolledBack)),
+        Property::sometimes(SUCCEEDS, |_, state| phase(state) == Some(&RunPhase::Succeeded)),
+        Property::sometimes(ROLLS_BACK, |_, state| phase(state) == Some(&RunPhase::RolledBack)),
         Property::sometimes(SELF_REVERTS, |_, state: &State| {
             state.members.iter().any(|member| member.agent.reverted_fence > 0)
         }),
@@ -64,29 +64,29 @@ pub fn properties() -> Vec<Property<Fleet>> {
     ]
 }
 
-fn stage(state: &State) -> Option<&Stage> {
-    state.committed.state.run().map(|run| &run.stage)
+fn phase(state: &State) -> Option<&RunPhase> {
+    state.committed.state.run().map(|run| &run.phase)
 }
 
 fn has_deferred_rollback(state: &State) -> bool {
     let mut records = state.committed.state.members.values();
-    records.any(|record| record.stage == MemberStage::Deferred)
+    records.any(|record| record.phase == MemberPhase::Deferred)
 }
 
 /// Checks `Succeeded` and `RolledBack` against the images that the members really run.
 fn outcome_is_true(fleet: &Fleet, state: &State) -> bool {
     let rollout = &state.committed.state;
-    let Some(run) = rollout.run().filter(|run| matches!(run.stage, Stage::Succeeded | Stage::RolledBack)) else {
+    let Some(run) = rollout.run().filter(|run| matches!(run.phase, RunPhase::Succeeded | RunPhase::RolledBack)) else {
         return true;
     };
     let tag = tag_of(&run.payload.workload().unwrap().images);
     fleet.names.iter().zip(&state.members).enumerate().all(|(number, (name, member))| {
         let image = member.agent.image;
-        if run.stage == Stage::Succeeded {
-            return image == tag || !matches!(rollout.stage_of(name), MemberStage::Healthy { .. });
+        if run.phase == RunPhase::Succeeded {
+            return image == tag || !matches!(rollout.phase_of(name), MemberPhase::Healthy { .. });
         }
         let known_good = [Some(initial_tag(number)), fleet.accepted_tag(rollout), state.accepted_earlier];
-        let is_pending = rollout.members.get(name).is_some_and(|record| record.stage.has_pending_rollback());
+        let is_pending = rollout.members.get(name).is_some_and(|record| record.phase.has_pending_rollback());
         is_pending || (known_good.contains(&Some(image)) && image != tag)
     })
 }
@@ -133,14 +133,14 @@ fn find_step_violation(
     proposal: &Proposal,
 ) -> Option<String> {
     let (old, new) = (before.run()?, after.run()?);
-    let advanced =
-        matches!(new.stage, Stage::Pausing(_) | Stage::Soaking(_) | Stage::Succeeded) && old.stage != new.stage;
+    let advanced = matches!(new.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_) | RunPhase::Succeeded)
+        && old.phase != new.phase;
     if old.number != new.number || !(advanced || new.step > old.step) {
         return None;
     }
-    let paused = matches!(old.stage, Stage::Pausing(_)) && old.strategy.steps.get(old.step).is_some();
-    if paused && proposal.stage_age < PAUSE_UNITS {
-        return Some(format!("a pause of {} units ended after {}", PAUSE_UNITS, proposal.stage_age));
+    let paused = matches!(old.phase, RunPhase::Pausing(_)) && old.strategy.steps.get(old.step).is_some();
+    if paused && proposal.phase_age < PAUSE_UNITS {
+        return Some(format!("a pause of {} units ended after {}", PAUSE_UNITS, proposal.phase_age));
     }
     if !paused && new.step > old.step && old.strategy.steps[old.step].pause_seconds > 0 {
         return Some("a step ended without its pause".to_owned());

@@ -141,7 +141,7 @@ fn proposal(fleet: &Fleet, state: &mut State, evaluation: &Evaluation) -> Option
             unreachable: *reachability == Reachability::Unreachable,
         }
     });
-    Some(Proposal { decision, facts: facts.collect(), stage_age: state.stage_age, age: 0, overtaken: false })
+    Some(Proposal { decision, facts: facts.collect(), phase_age: state.phase_age, age: 0, overtaken: false })
 }
 
 impl Evaluation {
@@ -184,7 +184,7 @@ fn apply(fleet: &Fleet, state: &mut State, proposal: &Proposal, precomputed: Opt
     let after = precomputed.unwrap_or_else(|| store_after(fleet, &state.committed, decision));
     if run_position(&state.committed.state) != run_position(&after.state) {
         // A pause is measured from the decision that started it.
-        state.stage_age = proposal.age;
+        state.phase_age = proposal.age;
     }
     state.committed = after;
     if state.committed.state.header.finalizer_released && state.committed.claims.held.is_empty() {
@@ -240,8 +240,8 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
 }
 
 /// Returns the position of the run. A pause starts or ends when it changes.
-fn run_position(state: &RolloutState) -> Option<(i64, usize, std::mem::Discriminant<rollout_core::Stage>)> {
-    state.run().map(|run| (run.number, run.step, std::mem::discriminant(&run.stage)))
+fn run_position(state: &RolloutState) -> Option<(i64, usize, std::mem::Discriminant<rollout_core::RunPhase>)> {
+    state.run().map(|run| (run.number, run.step, std::mem::discriminant(&run.phase)))
 }
 
 /// Sends the assignments of a decision, each with the store's next revision as its fence.

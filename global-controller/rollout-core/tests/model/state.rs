@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use crds::{Intent, ReportOutcome, RolloutAssignment, RunOutcome};
 use rollout_core::{
-    Claims, Clock, Decision, Map, MemberRecord, MemberStage, Millis, Outage, Reachability, RolloutState,
-    RunHistoryEntry, Stage,
+    Claims, Clock, Decision, Map, MemberPhase, MemberRecord, Millis, Outage, Reachability, RolloutState,
+    RunHistoryEntry, RunPhase,
 };
 use serde::Serialize;
 
@@ -92,8 +92,8 @@ pub struct State {
     /// The image of a deleted rollout that had succeeded.
     pub accepted_earlier: Option<Tag>,
     pub remaining_faults: Faults,
-    /// Time units since the run, step or stage last changed. At most [`LONG_AGO_UNITS`].
-    pub stage_age: u8,
+    /// Time units since the run, step or phase last changed. At most [`LONG_AGO_UNITS`].
+    pub phase_age: u8,
     /// The guarantee that was violated on the path to this state, and the details.
     pub violation: Option<(super::Guarantee, String)>,
 }
@@ -122,7 +122,7 @@ pub struct Proposal {
     pub decision: Decision,
     /// The true state of each member at the time of the decision.
     pub facts: Vec<GroundTruth>,
-    pub stage_age: u8,
+    pub phase_age: u8,
     /// Time units since the decision. At most [`LONG_AGO_UNITS`].
     pub age: u8,
     /// Whether another decision has been committed since.
@@ -248,9 +248,9 @@ impl Shared<Proposal> {
     pub fn from_value(mut proposal: Proposal) -> Self {
         normalize(&mut proposal.decision.state);
         Self::new(proposal, |proposal, writer| {
-            let Proposal { decision, facts, stage_age, age, overtaken } = proposal;
+            let Proposal { decision, facts, phase_age, age, overtaken } = proposal;
             let decided = (&decision.state, &decision.commands, decision.has_more);
-            serde_json::to_writer(writer, &(decided, facts, stage_age, age, overtaken))
+            serde_json::to_writer(writer, &(decided, facts, phase_age, age, overtaken))
         })
     }
 
@@ -309,7 +309,7 @@ impl State {
         self.leader.judging_since = shift_back(self.leader.judging_since);
         self.leader.proposal = self.leader.proposal.as_ref().map(|item| item.shifted(shift_timers));
         self.deposed = self.deposed.as_ref().map(|item| item.shifted(shift_timers));
-        self.stage_age = (self.stage_age + 1).min(LONG_AGO_UNITS);
+        self.phase_age = (self.phase_age + 1).min(LONG_AGO_UNITS);
         for member in &mut self.members {
             if let Some(LocalAssignment { deadline: Deadline::Running(left), .. }) = &mut member.agent.local {
                 *left = left.saturating_sub(1);
@@ -369,25 +369,27 @@ fn shift_state(state: &mut RolloutState, shift_timers: bool) {
     if let Some(run) = state.latest.as_mut().map(|latest| &mut latest.run) {
         run.gating.started_at = shift_back(run.gating.started_at);
         run.gating.ended_at = shift_back(run.gating.ended_at);
-        match &mut run.stage {
-            Stage::Pausing(Clock::Running { ends_at }) | Stage::Soaking(Clock::Running { ends_at }) if shift_timers => {
+        match &mut run.phase {
+            RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at })
+                if shift_timers =>
+            {
                 *ends_at = shift_back(*ends_at);
             }
             _ => {}
         }
     }
     update_members(&mut state.members, |record| {
-        match &mut record.stage {
-            MemberStage::Applying { since }
-            | MemberStage::Healthy { since }
-            | MemberStage::Unhealthy { since }
-            | MemberStage::RollingBack { since }
-            | MemberStage::RolledBack { since } => *since = shift_back(*since),
-            MemberStage::Planned
-            | MemberStage::Observing
-            | MemberStage::Deferred
-            | MemberStage::Withdrawing
-            | MemberStage::Skipped => {}
+        match &mut record.phase {
+            MemberPhase::Applying { since }
+            | MemberPhase::Healthy { since }
+            | MemberPhase::Unhealthy { since }
+            | MemberPhase::RollingBack { since }
+            | MemberPhase::RolledBack { since } => *since = shift_back(*since),
+            MemberPhase::Planned
+            | MemberPhase::Observing
+            | MemberPhase::Deferred
+            | MemberPhase::Withdrawing
+            | MemberPhase::Skipped => {}
         }
         if let Outage::Ended { at } = &mut record.outage {
             *at = shift_back(*at);

@@ -74,7 +74,7 @@ impl Model for Fleet {
             deleting: false,
             accepted_earlier: None,
             remaining_faults: self.setup.faults,
-            stage_age: 0,
+            phase_age: 0,
             violation: None,
         }]
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{ActionKind, GateMode, Intent, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
-use rollout_core::{MemberStage, PrometheusResult, Reachability, Stage, UpdateStatus, WaitingOn};
+use rollout_core::{MemberPhase, PrometheusResult, Reachability, RunPhase, UpdateStatus, WaitingOn};
 
 use crate::simulation::metrics::{configured, no_series, of_thousand, single_value};
 use crate::simulation::scenarios::{config, image, name, one_of};
@@ -451,7 +451,7 @@ impl Scenario {
         let sim = &self.sim;
         self.original.retain(|member, original| {
             let is_settled = before.members.get(member).is_some_and(|record| {
-                record.run <= before.header.settled_run && !matches!(record.stage, MemberStage::Applying { .. })
+                record.run <= before.header.settled_run && !matches!(record.phase, MemberPhase::Applying { .. })
             });
             let agent = &sim.agents[member];
             let is_left = !agent.is_changed_by_hand() && agent.live_images.as_ref() != Some(original);
@@ -497,7 +497,7 @@ impl Scenario {
             let records = &self.sim.state.members;
             let still_pending = |member: &String| {
                 records.get(member).is_some_and(|record| {
-                    record.stage.has_pending_rollback() || matches!(record.stage, MemberStage::Applying { .. })
+                    record.phase.has_pending_rollback() || matches!(record.phase, MemberPhase::Applying { .. })
                 })
             };
             self.original.retain(|member, _| still_pending(member));
@@ -516,8 +516,8 @@ impl Scenario {
             let caught_up = records.get(member).is_some_and(|record| {
                 record.run <= header.settled_run
                     && matches!(
-                        record.stage,
-                        MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. } | MemberStage::RolledBack { .. }
+                        record.phase,
+                        MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } | MemberPhase::RolledBack { .. }
                     )
             });
             !caught_up
@@ -543,7 +543,7 @@ impl Scenario {
     /// Checks that a rollback targets the member's original images, and that a completed rollback has assigned Rollback
     /// to every updated member.
     fn check_rollbacks(&self) {
-        let rolled_back = self.sim.state.run().is_some_and(|run| run.stage == Stage::RolledBack);
+        let rolled_back = self.sim.state.run().is_some_and(|run| run.phase == RunPhase::RolledBack);
         for (member, original) in self.original.iter().filter(|(member, _)| !self.exempt.contains(*member)) {
             let Some(assignment) = self.sim.assignments.get(member) else { continue };
             let spec = &assignment.spec;
@@ -686,10 +686,10 @@ proptest! {
         let updated: Vec<String> = sim.agents.keys().filter(|member| assigned("Apply", member)).cloned().collect();
         let failed = updated.iter().filter(|member| never_healthy(member)).count();
         prop_assert!(failed <= run.limits.failures + run.limits.concurrency, "{failed} bad members updated by {run:?}");
-        prop_assert!(matches!(run.stage, Stage::Succeeded | Stage::RolledBack), "{:?}", sim.waiting_on());
-        prop_assert!(run.stage == Stage::RolledBack || failed <= run.limits.failures);
+        prop_assert!(matches!(run.phase, RunPhase::Succeeded | RunPhase::RolledBack), "{:?}", sim.waiting_on());
+        prop_assert!(run.phase == RunPhase::RolledBack || failed <= run.limits.failures);
         for member in sim.agents.keys() {
-            let rolled_back = updated.contains(member) && (run.stage == Stage::RolledBack || never_healthy(member));
+            let rolled_back = updated.contains(member) && (run.phase == RunPhase::RolledBack || never_healthy(member));
             prop_assert_eq!(assigned("Rollback", member), rolled_back, "{}", member);
             let before = images(&format!("v1-{}", member[1..].parse::<usize>().unwrap()));
             let unchanged = rolled_back || !updated.contains(member);
@@ -764,7 +764,7 @@ proptest! {
         let lines = sim.run_to_completion();
         let assigned = |intent: &str, member: &str| lines.iter().any(|line| line.starts_with(&format!("{intent} {member}:")));
         let run = sim.state.run().cloned().unwrap();
-        prop_assert!(matches!(run.stage, Stage::Succeeded | Stage::Halted), "{:?}", sim.waiting_on());
+        prop_assert!(matches!(run.phase, RunPhase::Succeeded | RunPhase::Halted), "{:?}", sim.waiting_on());
         for (member, agent) in &sim.agents {
             prop_assert_eq!(assigned("Rollback", member), assigned("Apply", member) && agent.never_healthy, "{}", member);
         }
@@ -841,7 +841,7 @@ proptest! {
             scenario.decide();
         }
         let rolling_back = |sim: &Simulation| {
-            sim.state.run().is_some_and(|run| run.stage == Stage::RollingBack)
+            sim.state.run().is_some_and(|run| run.phase == RunPhase::RollingBack)
         };
         scenario.sim.deleted = true;
         if rolling_back(&scenario.sim) {

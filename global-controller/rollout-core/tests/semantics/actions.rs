@@ -1,7 +1,7 @@
 //! Rules 29, 32, 33 and 44: abort and retry, and exactly-once processing of actions.
 
 use crds::{ActionKind, ActionOutcome, Phase, ReportOutcome};
-use rollout_core::Stage;
+use rollout_core::RunPhase;
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -108,7 +108,7 @@ fn rule_44_abort_works_with_any_mode_or_scope_invalid_spec_or_no_updates() {
     sim.edit(|spec| "[{setWeight: 101}]".clone_into(&mut spec.steps));
     sim.submit_action(ActionKind::Abort);
     sim.settle();
-    assert_eq!(sim.state.run().unwrap().stage, Stage::RolledBack);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::RolledBack);
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
     sim.decide();
     sim.submit_action(ActionKind::Abort);

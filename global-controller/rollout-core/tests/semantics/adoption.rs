@@ -1,7 +1,7 @@
 //! Rule 42: an empty store adopts the state of the hub and the members.
 
 use crds::{ActionKind, Phase, ReportOutcome};
-use rollout_core::{Reachability, Stage};
+use rollout_core::{Reachability, RunPhase};
 
 use crate::simulation::{Simulation, images};
 
@@ -296,5 +296,5 @@ fn rule_42_rollout_that_never_ran_starts_normally() {
     assert_eq!((sim.reason(), sim.state.header.epoch), ("Pause", 2));
     sim.send_report("m1", ReportOutcome::Healthy);
     sim.run_to_completion();
-    assert_eq!(sim.state.run().unwrap().stage, Stage::Succeeded);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Succeeded);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crds::{ActionKind, GateMode, Phase, Verdict};
-use rollout_core::{LOST_ALERTS_PREFIX, MemberStage, ReceivedAlert};
+use rollout_core::{LOST_ALERTS_PREFIX, MemberPhase, ReceivedAlert};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, configured, unconfigured};
@@ -47,7 +47,7 @@ fn rule_29_alert_on_updated_member_rolls_back_the_fleet() {
     sim.settle();
     assert_eq!(sim.phase(), Phase::RolledBack);
     for member in ["m1", "m2"] {
-        assert!(matches!(sim.state.stage_of(member), MemberStage::RolledBack { .. }), "{member}");
+        assert!(matches!(sim.state.phase_of(member), MemberPhase::RolledBack { .. }), "{member}");
     }
     let firing: Vec<_> = sim
         .alerts()
@@ -106,8 +106,8 @@ fn rule_29_member_scope_rolls_back_the_member_named_by_the_alert() {
     sim.run_for(10);
     sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 0);
     sim.settle();
-    assert!(matches!(sim.state.stage_of("m1"), MemberStage::RolledBack { .. }));
-    assert!(matches!(sim.state.stage_of("m2"), MemberStage::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::RolledBack { .. }));
+    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::Healthy { .. }));
     assert_eq!(sim.phase(), Phase::Failed);
 }
 

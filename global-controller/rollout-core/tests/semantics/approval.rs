@@ -1,7 +1,7 @@
 //! Rules 9 and 44: steps that wait for approval, and which approvals are valid.
 
 use crds::{ActionKind, GateMode, Phase, ReportOutcome};
-use rollout_core::{Stage, WaitingOn};
+use rollout_core::{RunPhase, WaitingOn};
 
 use crate::simulation::{Simulation, Spec, claims};
 
@@ -184,7 +184,7 @@ fn rule_01_added_approval_applies_to_the_current_step_and_outlives_its_removal()
     sim.advance(60);
     sim.settle();
     assert_eq!(sim.reason(), "Approval");
-    assert_eq!(sim.state.run().unwrap().stage, Stage::AwaitingApproval);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::AwaitingApproval);
     sim.edit(|spec| "[{setWeight: 50, pause: 60}]".clone_into(&mut spec.steps));
     sim.run_to_completion();
     assert_eq!((sim.reason(), sim.summary().status.pending_approvals), ("Approval", vec![50]));

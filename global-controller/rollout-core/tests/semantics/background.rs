@@ -1,7 +1,7 @@
 //! Background analysis: a failure rolls the run back at any point, and no other result has an effect.
 
 use crds::{ActionKind, Phase, ReportOutcome};
-use rollout_core::{MemberStage, Stage};
+use rollout_core::{MemberPhase, RunPhase};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::{background, canaries, configured, key, no_series, of_thousand, single_value};
@@ -24,8 +24,8 @@ fn mid_wave(analysis: &str) -> Simulation {
     let mut sim = fixture(analysis);
     sim.agents.get_mut("m2").unwrap().never_healthy = true;
     sim.settle();
-    assert!(matches!(sim.state.stage_of("m1"), MemberStage::Healthy { .. }));
-    assert!(matches!(sim.state.stage_of("m2"), MemberStage::Applying { .. }));
+    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::Applying { .. }));
     sim
 }
 
@@ -191,8 +191,8 @@ fn rule_29_member_scope_rolls_back_members_failing_in_background() {
     sim.run_for(20);
     sim.agents.get_mut("m2").unwrap().never_healthy = false;
     sim.settle();
-    assert!(matches!(sim.state.stage_of("m1"), MemberStage::RolledBack { .. }));
-    assert_eq!(sim.state.run().unwrap().stage, Stage::Halted);
+    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::RolledBack { .. }));
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Halted);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Rule 35: edge cases of a catch-up to the revision that was accepted before a failed run.
 
 use crds::{ActionKind, Intent, Phase, ReportOutcome, Revision};
-use rollout_core::{MemberStage, Reachability};
+use rollout_core::{MemberPhase, Reachability};
 
 use crate::catch_up::rolled_back_after_a_success;
 use crate::simulation::{Simulation, Spec, images};
@@ -77,7 +77,7 @@ fn rule_35_invalid_spec_blocks_new_assignments_but_reports_are_processed() {
     sim.edit(|spec| spec.steps = "[{setWeight: 101}]".to_owned());
     sim.add_member("m06", "prod");
     sim.run_to_completion();
-    assert!(matches!(sim.state.members["m05"].stage, MemberStage::Healthy { .. }));
+    assert!(matches!(sim.state.members["m05"].phase, MemberPhase::Healthy { .. }));
     assert!(!sim.assignments.contains_key("m06"));
 }
 
@@ -230,7 +230,7 @@ fn skipped(image: &str) -> Simulation {
         sim.run_to_completion();
     }
     assert_eq!(sim.phase(), Phase::RolledBack);
-    assert_eq!(sim.state.members["m02"].stage, MemberStage::Skipped);
+    assert_eq!(sim.state.members["m02"].phase, MemberPhase::Skipped);
     sim
 }
 
@@ -260,7 +260,7 @@ fn rule_35_and_36_reselected_member_catches_up_despite_unacknowledged_withdrawal
     sim.set_reachability("m04", Reachability::Reachable);
     sim.run_to_completion();
     assert_eq!(sim.state_of("m04"), "");
-    assert!(matches!(sim.state.members["m04"].stage, MemberStage::Healthy { .. }));
+    assert!(matches!(sim.state.members["m04"].phase, MemberPhase::Healthy { .. }));
 }
 
 #[test]

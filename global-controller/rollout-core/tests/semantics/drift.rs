@@ -1,10 +1,10 @@
-//! Rule 22: drift is repaired or reported, depending on the run's stage and the spec. Also covers members contended by
+//! Rule 22: drift is repaired or reported, depending on the run's phase and the spec. Also covers members contended by
 //! another field manager.
 
 use std::collections::BTreeSet;
 
 use crds::{ActionKind, OnDeadline, OnDrift, Phase, ReportOutcome};
-use rollout_core::{MemberRecord, MemberStage, Reachability, Run};
+use rollout_core::{MemberPhase, MemberRecord, Reachability, Run};
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -46,8 +46,8 @@ fn report_only_members(sim: &Simulation) -> Vec<&str> {
     report_only_members.map(|(member, _)| member.as_str()).collect()
 }
 
-fn stage(sim: &Simulation, member: &str) -> MemberStage {
-    sim.state.members[member].stage
+fn phase(sim: &Simulation, member: &str) -> MemberPhase {
+    sim.state.members[member].phase
 }
 
 fn condition(sim: &Simulation, kind: &str) -> (Option<bool>, String) {
@@ -118,8 +118,8 @@ fn rule_22_changed_enforce_updates_assignments_without_a_new_attempt() {
     assert!(sim.assignments.values().all(|assignment| assignment.spec.on_deadline == OnDeadline::Hold));
     let after = &sim.state.members["m1"];
     assert_eq!(
-        (after.stage, &after.previous, after.updated, after.assigned_at),
-        (before.stage, &before.previous, before.updated, before.assigned_at)
+        (after.phase, &after.previous, after.updated, after.assigned_at),
+        (before.phase, &before.previous, before.updated, before.assigned_at)
     );
     sim.run_to_completion();
     assert_eq!((&sim.agents["m2"].live_images, sim.summary().status.counts.healthy), (&Some(images("v2")), 3));
@@ -161,7 +161,7 @@ fn rule_22_drift_after_rollback_is_only_reported() {
     assert_eq!(sim.run_to_completion(), [""; 0]);
     let after = sim.summary().status;
     assert_eq!((after.phase, after.counts, after.waiting_on), (before.phase, before.counts, before.waiting_on));
-    assert!(matches!(stage(&sim, "m1"), MemberStage::RolledBack { .. }));
+    assert!(matches!(phase(&sim, "m1"), MemberPhase::RolledBack { .. }));
     assert_eq!(sim.agents["m1"].live_images, Some(images("v9")));
     // The next run uses the drifted images as the previous state.
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
@@ -180,12 +180,12 @@ fn rule_22_drift_is_repaired_until_a_deferred_rollback_completes() {
     sim.settle();
     sim.set_unreachable("m2");
     sim.run_to_completion();
-    assert_eq!((sim.phase(), stage(&sim, "m2")), (Phase::RolledBack, MemberStage::Deferred));
+    assert_eq!((sim.phase(), phase(&sim, "m2")), (Phase::RolledBack, MemberPhase::Deferred));
     assert_eq!(report_only_members(&sim), ["m1"]);
     sim.set_reachability("m2", Reachability::Reachable);
     let lines = sim.settle();
     assert_eq!(lines, ["Rollback m2: run 1 v1, previous v1, drift reported"]);
-    assert!(matches!(stage(&sim, "m2"), MemberStage::RolledBack { .. }));
+    assert!(matches!(phase(&sim, "m2"), MemberPhase::RolledBack { .. }));
     assert_eq!(sim.agents["m2"].live_images, Some(images("v1")));
 }
 
@@ -235,7 +235,7 @@ fn rule_22_rollback_repairs_drift_even_if_it_was_only_reported_before() {
     assert_eq!((sim.phase(), report_only_members(&sim)), (Phase::Failed, vec!["m1", "m2"]));
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.decide();
-    assert_eq!(stage(&sim, "m1"), MemberStage::Observing);
+    assert_eq!(phase(&sim, "m1"), MemberPhase::Observing);
     sim.submit_action(ActionKind::Abort);
     assert_eq!(sim.decide_commands(), ["Rollback m1: run 2 v1, previous v1", "Rollback m2: run 2 v1, previous v1"]);
     sim.run_to_completion();
@@ -352,7 +352,7 @@ fn rule_22_contention_resets_min_ready_seconds() {
     sim.send_report("m1", ReportOutcome::Contended);
     sim.decide();
     assert_eq!(sim.state.members["m1"].ready_since, None);
-    assert!(matches!(stage(&sim, "m1"), MemberStage::Applying { .. }));
+    assert!(matches!(phase(&sim, "m1"), MemberPhase::Applying { .. }));
 }
 
 #[test]

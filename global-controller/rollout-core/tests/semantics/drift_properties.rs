@@ -4,7 +4,7 @@ use crds::{ActionKind, Intent, OnDrift, Phase, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
-use rollout_core::{MemberStage, Reachability, Stage};
+use rollout_core::{MemberPhase, Reachability, RunPhase};
 
 use crate::drift::cause_drift;
 use crate::simulation::scenarios::name;
@@ -93,15 +93,15 @@ fn check_drift_policy(sim: &Simulation) {
     let Some(run) = sim.state.run().filter(|_| sim.state.header.hold.is_none()) else { return };
     for (member, record) in sim.state.members.iter() {
         let Some(assignment) = sim.assignments.get(member) else { continue };
-        let completed = match record.stage {
-            MemberStage::Healthy { .. } | MemberStage::Unhealthy { .. } => assignment.spec.intent == Intent::Apply,
-            MemberStage::RolledBack { .. } => assignment.spec.intent == Intent::Rollback,
+        let completed = match record.phase {
+            MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => assignment.spec.intent == Intent::Apply,
+            MemberPhase::RolledBack { .. } => assignment.spec.intent == Intent::Rollback,
             _ => false,
         };
-        let expected = match run.stage {
-            Stage::RolledBack | Stage::Failed | Stage::Halted => OnDrift::Report,
+        let expected = match run.phase {
+            RunPhase::RolledBack | RunPhase::Failed | RunPhase::Halted => OnDrift::Report,
             _ if record.run != run.number => continue,
-            Stage::Succeeded if !sim.spec.enforce => OnDrift::Report,
+            RunPhase::Succeeded if !sim.spec.enforce => OnDrift::Report,
             _ => OnDrift::Repair,
         };
         let expected = if completed { expected } else { OnDrift::Repair };
@@ -109,7 +109,7 @@ fn check_drift_policy(sim: &Simulation) {
             assert_eq!(
                 assignment.spec.on_drift, expected,
                 "{member} is {:?} in a run that is {:?}",
-                record.stage, run.stage
+                record.phase, run.phase
             );
         }
     }

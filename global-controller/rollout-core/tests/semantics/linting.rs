@@ -2,7 +2,7 @@
 
 use crds::ReportOutcome;
 use rollout_core::{
-    Clock, Decision, DesiredState, Inputs, MemberStage, RolloutState, Stage, UpdateStatus, Weight, lint,
+    Clock, Decision, DesiredState, Inputs, MemberPhase, RolloutState, RunPhase, UpdateStatus, Weight, lint,
     lint_assignments,
 };
 
@@ -45,14 +45,14 @@ fn corrupt_run_is_detected() {
     let run = |corrupt: fn(&mut rollout_core::Run)| findings(|state| corrupt(&mut state.latest.as_mut().unwrap().run));
     assert_eq!(
         run(|run| run.step = 1),
-        ["stage Pausing(Running { ends_at: 1767225660000 }) is invalid in step 1 of 1"]
+        ["phase Pausing(Running { ends_at: 1767225660000 }) is invalid in step 1 of 1"]
     );
     assert!(run(|run| run.step = 2).contains(&"step 2 is out of range for 1 steps".to_owned()));
     assert_eq!(run(|run| run.finished_at = Some(5)), ["a run must have a finish time if and only if it is finished"]);
     assert!(run(|run| run.number = 2).contains(&"the run is not the most recently started run".to_owned()));
     assert_eq!(
-        run(|run| run.stage = Stage::Soaking(Clock::Stopped { remaining_millis: 1 })),
-        ["stage Soaking(Stopped { remaining_millis: 1 }) is invalid in step 0 of 1"]
+        run(|run| run.phase = RunPhase::Soaking(Clock::Stopped { remaining_millis: 1 })),
+        ["phase Soaking(Stopped { remaining_millis: 1 }) is invalid in step 0 of 1"]
     );
     let step = |percent, before: rollout_core::Step| rollout_core::Step {
         weight: Weight::try_from(percent).unwrap(),
@@ -69,7 +69,7 @@ fn premature_success_is_detected() {
     let found = findings(|state| {
         let run = &mut state.latest.as_mut().unwrap().run;
         run.step = 1;
-        run.stage = Stage::Succeeded;
+        run.phase = RunPhase::Succeeded;
         run.finished_at = Some(5);
     });
     assert_eq!(found, ["the run succeeded, but its revision is not accepted"]);
@@ -93,7 +93,7 @@ fn corrupt_member_record_is_detected() {
         ["m1: the assignment and the record have different previous states"]
     );
     assert_eq!(
-        member(|record| record.stage = MemberStage::Observing),
+        member(|record| record.phase = MemberPhase::Observing),
         ["m1 is Observing after the wave was healthy, 0 allowed"]
     );
 }
@@ -108,7 +108,7 @@ fn corrupt_rollback_is_detected() {
     );
     let found = findings(|state| {
         let run = &mut state.latest.as_mut().unwrap().run;
-        run.stage = Stage::RolledBack;
+        run.phase = RunPhase::RolledBack;
         run.finished_at = Some(5);
     });
     assert_eq!(found, [quarantine, "m1 is Healthy { since: 1767225600000 } after the rollback"]);
@@ -135,7 +135,7 @@ fn premature_finalizer_release_is_detected() {
 }
 
 #[test]
-fn deletion_at_any_stage_has_no_findings() {
+fn deletion_at_any_phase_has_no_findings() {
     for stop in ["Observation", "MemberHealth", "Pause", "Soak", "done"] {
         let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 100, pause: 60}]");
         while sim.reason() != stop {

@@ -1,7 +1,7 @@
 //! Rules 29, 30, 33 and 34: member rollbacks that outlast their run, failed members that rejoin, and `scope: Member`.
 
 use crds::{Phase, ReportOutcome};
-use rollout_core::{Clock, Reachability, Stage};
+use rollout_core::{Clock, Reachability, RunPhase};
 
 use crate::rollback::two_of_three_failed;
 use crate::simulation::{Simulation, Spec, images};
@@ -13,7 +13,7 @@ fn rule_29_member_scope_finishes_updating_members_rolls_back_failed_ones_and_fai
     sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
     // m03 is still within its deadline.
     let record = sim.state.members.get_mut("m03").unwrap();
-    record.stage = rollout_core::MemberStage::Applying { since: sim.now };
+    record.phase = rollout_core::MemberPhase::Applying { since: sim.now };
     assert_eq!(
         sim.decide(),
         [
@@ -169,8 +169,8 @@ fn rule_11_pause_clock_stops_while_the_spec_is_invalid() {
     sim.decide();
     sim.advance(86_400);
     sim.decide();
-    let stage = sim.state.run().map(|run| run.stage.clone());
-    assert_eq!(stage, Some(Stage::Pausing(Clock::Stopped { remaining_millis: 200_000 })));
+    let phase = sim.state.run().map(|run| run.phase.clone());
+    assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: 200_000 })));
     sim.edit(|spec| spec.steps = "[{setWeight: 50, pause: 300}]".to_owned());
     assert_eq!(sim.decide_commands(), [""; 0]);
     assert_eq!(sim.wake_at, Some(sim.now + 200_000));

@@ -1,7 +1,7 @@
 //! Rules 24, 35 and 36: members that join, leave and rejoin.
 
 use crds::ReportOutcome;
-use rollout_core::{MAX_MEMBERS_PER_DECISION, MemberStage};
+use rollout_core::{MAX_MEMBERS_PER_DECISION, MemberPhase};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -130,7 +130,7 @@ fn rule_36_rejoining_member_waits_for_the_next_wave_and_keeps_its_previous_state
     sim.add_member("m02", "prod");
     assert_eq!(sim.decide(), [""; 0]);
     assert_eq!(sim.state.planned_members(), ["m01", "m02", "m03", "m04"]);
-    assert_eq!((sim.state.started_members().len(), sim.state.stage_of("m02")), (1, MemberStage::Withdrawing));
+    assert_eq!((sim.state.started_members().len(), sim.state.phase_of("m02")), (1, MemberPhase::Withdrawing));
     sim.advance(60);
     assert_eq!(
         sim.decide_commands(),
@@ -159,8 +159,8 @@ fn rule_36_members_rejoining_during_a_batched_withdrawal_are_withdrawn_first() {
     sim.decide();
     for member in &deselected {
         let started = sim.state.started_members().contains(member);
-        let stage = sim.state.stage_of(member);
-        assert_eq!(started, stage.is_assigned(), "{member} is {stage:?}");
+        let phase = sim.state.phase_of(member);
+        assert_eq!(started, phase.is_assigned(), "{member} is {phase:?}");
     }
     sim.run_to_completion();
     assert_eq!((sim.reason(), sim.applied_members().len()), ("done", count));

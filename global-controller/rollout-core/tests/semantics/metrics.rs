@@ -1,7 +1,7 @@
 //! Metric gates: the measurement schedule and the resulting verdicts.
 
 use crds::{Phase, Verdict};
-use rollout_core::{MemberStage, PrometheusResult, QueryTarget, Stage};
+use rollout_core::{MemberPhase, PrometheusResult, QueryTarget, RunPhase};
 
 use crate::simulation::metrics::{canaries, configured, key, no_series, of_thousand, single_value};
 use crate::simulation::{Simulation, events};
@@ -72,7 +72,7 @@ fn rule_29_failed_gate_rolls_back_the_fleet_and_quarantines_the_revision() {
     assert_eq!(sim.phase(), Phase::RolledBack);
     assert_eq!(sim.reason(), "Quarantined");
     for member in ["m1", "m2"] {
-        assert!(matches!(sim.state.stage_of(member), MemberStage::RolledBack { .. }), "{member}");
+        assert!(matches!(sim.state.phase_of(member), MemberPhase::RolledBack { .. }), "{member}");
     }
     assert_eq!(sim.state.header.quarantine.len(), 1);
     let degraded = sim.condition("Degraded");
@@ -331,10 +331,10 @@ fn rule_29_member_scope_rolls_back_members_with_failed_measurements() {
     sim.stub_metric("success-rate", Some("m2"), of_thousand(0.0));
     let lines = sim.run_for(15);
     assert_eq!(events(&lines, "GateFailed").len(), 1, "{lines:?}");
-    assert!(matches!(sim.state.stage_of("m1"), MemberStage::Healthy { .. }));
-    assert!(matches!(sim.state.stage_of("m2"), MemberStage::RolledBack { .. }));
+    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::RolledBack { .. }));
     assert_eq!(sim.phase(), Phase::Failed);
-    assert_eq!(sim.state.run().unwrap().stage, Stage::Halted);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Halted);
 }
 
 #[test]
@@ -343,8 +343,8 @@ fn rule_29_member_scope_rolls_back_members_without_data_if_configured() {
     sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
     sim.stub_metric("success-rate", Some("m2"), no_series());
     sim.run_for(65);
-    assert!(matches!(sim.state.stage_of("m1"), MemberStage::Healthy { .. }));
-    assert!(matches!(sim.state.stage_of("m2"), MemberStage::RolledBack { .. }));
+    assert!(matches!(sim.state.phase_of("m1"), MemberPhase::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::RolledBack { .. }));
     assert_eq!(sim.phase(), Phase::Failed);
 }
 
@@ -364,9 +364,9 @@ fn rule_29_member_scope_ends_the_run_when_rollbacks_span_several_decisions() {
         sim.stub_metric("success-rate", Some(name), of_thousand(0.0));
     }
     sim.run_for(15);
-    let rolled_back = |name: &&&str| matches!(sim.state.stage_of(name), MemberStage::RolledBack { .. });
+    let rolled_back = |name: &&&str| matches!(sim.state.phase_of(name), MemberPhase::RolledBack { .. });
     assert_eq!(names.iter().filter(rolled_back).count(), 70);
-    assert_eq!(sim.state.run().unwrap().stage, Stage::Halted);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Halted);
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn rule_32_failed_gate_holds_without_rollback_in_manual_mode() {
     assert_eq!((sim.reason(), sim.phase()), ("GateFailed", Phase::Holding));
     assert_eq!(events(&lines, "GateFailed").len(), 1);
     assert!(sim.message().contains("rollback.mode is Manual"), "{}", sim.message());
-    assert!(matches!(sim.state.stage_of("m2"), MemberStage::Healthy { .. }));
+    assert!(matches!(sim.state.phase_of("m2"), MemberPhase::Healthy { .. }));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Rule 21: members without the workload, when `ifMissing` is `Skip`.
 
 use crds::{Phase, ReportOutcome};
-use rollout_core::MemberStage;
+use rollout_core::MemberPhase;
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -82,7 +82,7 @@ fn rule_21_member_whose_workload_appears_joins_a_later_step() {
     assert_eq!(sim.reason(), "Pause");
     sim.agents.get_mut("m02").unwrap().live_images = Some(images("v1"));
     assert_eq!(sim.settle(), [""; 0]);
-    assert_eq!(sim.state.stage_of("m02"), MemberStage::Planned);
+    assert_eq!(sim.state.phase_of("m02"), MemberPhase::Planned);
     assert_eq!(
         (sim.state.started_members().len(), sim.state.planned_members().len()),
         (2, 10),
@@ -129,7 +129,7 @@ fn rule_21_new_member_without_the_workload_is_skipped_after_success() {
     sim.add_member("m11", "prod");
     sim.agents.get_mut("m11").unwrap().live_images = None;
     sim.run_to_completion();
-    assert_eq!((sim.reason(), sim.state.stage_of("m11")), ("done", MemberStage::Skipped));
+    assert_eq!((sim.reason(), sim.state.phase_of("m11")), ("done", MemberPhase::Skipped));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn rule_21_every_run_reevaluates_which_members_to_skip() {
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_to_completion();
     assert_eq!(sim.agents["m02"].live_images, Some(images("v3")));
-    assert_eq!((sim.reason(), sim.state.stage_of("m05")), ("done", MemberStage::Skipped));
+    assert_eq!((sim.reason(), sim.state.phase_of("m05")), ("done", MemberPhase::Skipped));
 }
 
 #[test]

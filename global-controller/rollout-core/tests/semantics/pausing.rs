@@ -1,7 +1,7 @@
 //! Rule 11: what `spec.paused` stops, and what continues.
 
 use crds::ReportOutcome;
-use rollout_core::{Clock, Stage};
+use rollout_core::{Clock, RunPhase};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -29,8 +29,8 @@ fn rule_11_step_pause_that_had_elapsed_has_no_remaining_time() {
     sim.advance(90);
     sim.edit(|spec| spec.paused = true);
     sim.decide();
-    let stage = sim.state.run().map(|run| run.stage.clone());
-    assert_eq!(stage, Some(Stage::Pausing(Clock::Stopped { remaining_millis: 0 })));
+    let phase = sim.state.run().map(|run| run.phase.clone());
+    assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: 0 })));
     sim.edit(|spec| spec.paused = false);
     assert_eq!(sim.decide_commands(), ["Observe m2: run 1 v2"]);
 }
@@ -45,8 +45,8 @@ fn rule_11_changed_step_pause_adjusts_a_stopped_clock() {
     for (pause, remaining) in [(400, 300), (50, 0)] {
         sim.edit(|spec| spec.steps = format!("[{{setWeight: 50, pause: {pause}}}]"));
         sim.decide();
-        let stage = sim.state.run().map(|run| run.stage.clone());
-        assert_eq!(stage, Some(Stage::Pausing(Clock::Stopped { remaining_millis: remaining * 1000 })));
+        let phase = sim.state.run().map(|run| run.phase.clone());
+        assert_eq!(phase, Some(RunPhase::Pausing(Clock::Stopped { remaining_millis: remaining * 1000 })));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Rules 1 to 5: which changes start a new run, and which modify the current one.
 
 use crds::{ReportOutcome, Revision};
-use rollout_core::Stage;
+use rollout_core::RunPhase;
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -98,7 +98,7 @@ fn rule_01_run_keeps_its_weight_when_steps_change() {
     assert_eq!(sim.decide(), [""; 0]);
     let run = sim.state.run().unwrap();
     assert_eq!(run.step, 1);
-    assert!(matches!(run.stage, Stage::Pausing(_)), "{run:?}");
+    assert!(matches!(run.phase, RunPhase::Pausing(_)), "{run:?}");
 }
 
 #[test]

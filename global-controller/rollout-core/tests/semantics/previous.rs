@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crds::{Intent, PreviousState, ReportOutcome, images_hash};
-use rollout_core::{MemberStage, UpdateStatus};
+use rollout_core::{MemberPhase, UpdateStatus};
 
 use crate::simulation::{Simulation, images};
 
@@ -180,6 +180,6 @@ fn rule_13_late_report_on_an_earlier_assignment_is_ignored() {
         sim.reports.insert("m1".to_owned(), late);
         assert_eq!(sim.decide(), [""; 0]);
     }
-    assert_eq!(sim.state.members["m1"].stage, MemberStage::Observing);
+    assert_eq!(sim.state.members["m1"].phase, MemberPhase::Observing);
     assert_eq!(sim.assignments["m1"].spec.intent, Intent::Observe);
 }

@@ -1,7 +1,7 @@
 //! Rule 43: a hub that was restored from an older backup, and a rollout that is missing from the hub.
 
 use crds::{ActionKind, Phase, ReportOutcome};
-use rollout_core::{AlertKind, Stage, detect_hub_restore};
+use rollout_core::{AlertKind, RunPhase, detect_hub_restore};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -216,7 +216,7 @@ fn rule_43_missing_rollout_finishes_its_rollback() {
     sim.resolve_hold(ActionKind::Abort);
     sim.lose_object();
     sim.settle();
-    assert_eq!((sim.reason(), &sim.state.run().unwrap().stage), ("RolloutMissing", &Stage::RolledBack));
+    assert_eq!((sim.reason(), &sim.state.run().unwrap().phase), ("RolloutMissing", &RunPhase::RolledBack));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn rule_43_new_abort_rolls_back_while_the_hub_is_on_hold() {
     sim.run_to_completion();
     assert!(sim.outcome_of(&abort).starts_with("Applied"), "{}", sim.outcome_of(&abort));
     assert_eq!((sim.reason(), sim.running_images()), ("HubRestored", vec!["shop:v2".to_owned(); 2]));
-    assert_eq!((&sim.state.run().unwrap().stage, sim.state.header.runs_started), (&Stage::RolledBack, 2));
+    assert_eq!((&sim.state.run().unwrap().phase, sim.state.header.runs_started), (&RunPhase::RolledBack, 2));
 }
 
 #[test]
@@ -250,10 +250,10 @@ fn rule_43_rollback_waits_for_a_member_that_is_missing_from_the_backup() {
     sim.delete_member("m1");
     sim.submit_action(ActionKind::Abort);
     sim.run_to_completion();
-    assert_eq!(sim.state.run().unwrap().stage, Stage::RollingBack);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::RollingBack);
     sim.members.insert("m1".to_owned(), lost);
     sim.run_to_completion();
-    assert_eq!(sim.state.run().unwrap().stage, Stage::RolledBack);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::RolledBack);
     assert_eq!(sim.running_images(), ["shop:v2"; 2]);
 }
 

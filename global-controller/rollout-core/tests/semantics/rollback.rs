@@ -1,7 +1,7 @@
 //! Rules 11, 13, 29, 30, 31 and 40: a rollback, from its cause until the last member has rolled back.
 
 use crds::{Phase, ReportOutcome};
-use rollout_core::{Reachability, Stage};
+use rollout_core::{Reachability, RunPhase};
 
 use crate::simulation::{Simulation, Spec, images};
 
@@ -216,7 +216,7 @@ fn rule_31_new_payload_waits_for_the_rollback_and_the_latest_wins() {
     sim.reconcile_agents();
     let decision = sim.propose();
     assert!(decision.has_more);
-    assert_eq!(decision.state.run().unwrap().stage, Stage::RolledBack);
+    assert_eq!(decision.state.run().unwrap().phase, RunPhase::RolledBack);
     sim.commit(decision);
     assert_eq!(sim.decide()[0], "Normal RunStarted: Run 2 started: updating 4 clusters to revision v4");
 }

@@ -207,7 +207,7 @@ fn healthy_updating_and_not_started_add_up_to_the_total() {
     sim.set_unreachable("m05");
     sim.send_report("m02", ReportOutcome::Healthy);
     sim.decide();
-    assert_eq!(counts(&sim), [5, 3, 2, 1, 2, 2], "becoming unreachable changes no member's stage");
+    assert_eq!(counts(&sim), [5, 3, 2, 1, 2, 2], "becoming unreachable changes no member's phase");
     sim.set_reachability("m01", Reachability::Reachable);
     sim.send_report("m01", ReportOutcome::Progressing);
     sim.decide();

@@ -1,7 +1,7 @@
 //! Rules 9 and 10: weights, steps, the implicit final step and the soak.
 
 use crds::{ActionKind, ReportOutcome};
-use rollout_core::{Stage, preview};
+use rollout_core::{RunPhase, preview};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -135,7 +135,7 @@ fn rule_10_last_step_of_100_ends_with_the_soak_and_has_no_implicit_step() {
     assert_eq!(position(&sim), "2/2 Soak");
     sim.advance(90);
     lines.extend(sim.settle());
-    assert_eq!(sim.state.run().unwrap().stage, Stage::Succeeded);
+    assert_eq!(sim.state.run().unwrap().phase, RunPhase::Succeeded);
     let started = lines.iter().filter_map(|line| line.strip_prefix("Normal StepStarted: ")?.split(':').next());
     assert_eq!(started.collect::<Vec<_>>(), ["Step 1 of 2 started", "Step 2 of 2 started"]);
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crds::{Intent, RolloutAssignmentSpec};
 use rollout_core::{
     AlertKind, AlertRule, Campaign, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
-    MAX_MEMBERS_PER_DECISION, MemberStage, Millis, RolloutState, Run, SampleKey, Stage, Summary, decide, is_recovering,
-    lint, lint_approvals, lint_assignments, summarize, waiting_on,
+    MAX_MEMBERS_PER_DECISION, MemberPhase, Millis, RolloutState, Run, RunPhase, SampleKey, Summary, decide,
+    is_recovering, lint, lint_approvals, lint_assignments, summarize, waiting_on,
 };
 
 use super::{Simulation, claims};
@@ -90,10 +90,10 @@ impl Simulation {
             assert!(reachable && self.hub_fresh, "{member} was assigned while it or the hub was unreachable");
         }
         for member in state.latest.iter().flat_map(Campaign::unstarted_members) {
-            let stage = state.stage_of(member);
+            let phase = state.phase_of(member);
             let unassigned =
-                matches!(stage, MemberStage::Planned | MemberStage::Withdrawing) || stage.is_rollback_assigned();
-            assert!(unassigned, "{member} is {stage:?} beyond its wave");
+                matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing) || phase.is_rollback_assigned();
+            assert!(unassigned, "{member} is {phase:?} beyond its wave");
         }
     }
 
@@ -103,8 +103,8 @@ impl Simulation {
         let Some((before, after)) = self.state.run().zip(decision.state.run()) else {
             return;
         };
-        let (Stage::Pausing(clock) | Stage::Soaking(clock)) = before.stage else { return };
-        let advanced = after.is_progressing() && after.step > before.step || after.stage == Stage::Succeeded;
+        let (RunPhase::Pausing(clock) | RunPhase::Soaking(clock)) = before.phase else { return };
+        let advanced = after.is_progressing() && after.step > before.step || after.phase == RunPhase::Succeeded;
         let same_gate = before.number == after.number
             && (&before.strategy.steps, before.strategy.soak_seconds, &before.gating.gate)
                 == (&after.strategy.steps, after.strategy.soak_seconds, &after.gating.gate);
@@ -118,7 +118,7 @@ impl Simulation {
         };
         let gate = GateId { run: before.number, step: before.step, started_at: before.gating.started_at };
         let is_measured = |member: &String| {
-            matches!(self.state.stage_of(member), MemberStage::Healthy { .. })
+            matches!(self.state.phase_of(member), MemberPhase::Healthy { .. })
                 && !self.state.members[member].idle
                 && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
         };
@@ -170,11 +170,11 @@ impl Simulation {
                     .assignments
                     .get(name)
                     .is_some_and(|assigned| assigned.spec.content_hash().as_ref() != Some(&content));
-            match (&run.stage, state.stage_of(name)) {
-                (Stage::Succeeded, MemberStage::Healthy { .. }) => {
+            match (&run.phase, state.phase_of(name)) {
+                (RunPhase::Succeeded, MemberPhase::Healthy { .. }) => {
                     assert!(runs_revision || is_relabeled, "the run succeeded, but {name} does not run its revision");
                 }
-                (Stage::RolledBack, MemberStage::RolledBack { .. }) => {
+                (RunPhase::RolledBack, MemberPhase::RolledBack { .. }) => {
                     let is_accepted = state.members[name].accepted_hash == Some(content);
                     assert!(!runs_revision || is_accepted, "{name} is rolled back, but runs the rejected revision");
                 }
@@ -190,12 +190,12 @@ impl Simulation {
         assert_eq!(facts.len(), after.len(), "duplicate alert: {after:#?}");
         assert!(after.len() <= 24, "{} alerts", after.len());
         // A revert is not a failure, so its rollback raises no alert.
-        let stage = decision.state.run().filter(|run| !run.failure.reverted).map(|run| &run.stage);
+        let phase = decision.state.run().filter(|run| !run.failure.reverted).map(|run| &run.phase);
         let firing = after.iter().any(|item| item.key.kind == AlertKind::RollingBack && item.until.is_none());
-        let ended = decision.has_more && stage != Some(&Stage::RollingBack);
+        let ended = decision.has_more && phase != Some(&RunPhase::RollingBack);
         assert!(
-            firing == (stage == Some(&Stage::RollingBack)) || ended,
-            "stage {stage:?} does not match alerts {after:#?}"
+            firing == (phase == Some(&RunPhase::RollingBack)) || ended,
+            "phase {phase:?} does not match alerts {after:#?}"
         );
         for old in before.iter().filter(|old| old.until.is_none()) {
             let new = after.iter().find(|new| new.key == old.key).expect("a firing alert is retained when it resolves");
@@ -252,7 +252,7 @@ impl Simulation {
             state
                 .members
                 .get(*name)
-                .is_some_and(|record| record.run == catch_up.run.number && record.stage.is_assigned())
+                .is_some_and(|record| record.run == catch_up.run.number && record.phase.is_assigned())
         };
         assert!(
             !beyond.iter().any(|name| is_assigned(&name)),

@@ -165,7 +165,7 @@ impl Simulation {
     pub fn recreate(&mut self) -> bool {
         let mut next = self.clone();
         next.deleted = true;
-        if next.state.run().is_some_and(|run| run.stage == rollout_core::Stage::RollingBack) {
+        if next.state.run().is_some_and(|run| run.phase == rollout_core::RunPhase::RollingBack) {
             next.run_to_completion();
         }
         for _ in 0..MAX_DECISIONS_TO_SETTLE {

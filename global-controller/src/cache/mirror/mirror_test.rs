@@ -3,7 +3,7 @@ use crds::{
     AssignedRollout, AssignedWorkload, Fence, IfMissing, Intent, OnDeadline, OnDrift, Payload, ReportOutcome, Revision,
     WorkloadKind, WorkloadPayload,
 };
-use rollout_core::{MemberRecord, MemberStage, RunHistoryEntry};
+use rollout_core::{MemberPhase, MemberRecord, RunHistoryEntry};
 
 use super::*;
 use crate::common::keys;
@@ -106,7 +106,7 @@ fn deleted_keys_leave_no_entries() {
     mirror.apply(&put(keys::report("m", "r"), &report), 2);
     mirror.apply(&put(keys::info("m"), &AgentInfo::default()), 3);
     assert_eq!(mirror.rollout("u").unwrap().state.members.len(), 1);
-    assert_eq!(mirror.rollout("u").unwrap().state.members["m"].stage, MemberStage::Planned);
+    assert_eq!(mirror.rollout("u").unwrap().state.members["m"].phase, MemberPhase::Planned);
     for key in [
         keys::header("u"),
         keys::plan("u"),

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, Fence, Intent, Report, Revision, RolloutAssignment, RolloutAssignmentSpec};
-use rollout_core::{Claim, Header, MemberRecord, MemberStage, ReceivedAlert, RunHistoryEntry, Sample, Target};
+use rollout_core::{Claim, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target};
 use serde::de::DeserializeOwned;
 use store::KeyValue;
 
@@ -36,8 +36,8 @@ pub(super) struct StoreIndex {
     run_revisions: BTreeMap<String, BTreeSet<Revision>>,
     /// The hash of each payload, by (UID, revision in its key).
     payloads: BTreeMap<(String, Revision), Revision>,
-    /// The stage of each member of a rollout, by (UID, member).
-    member_stages: BTreeMap<(String, String), MemberStage>,
+    /// The phase of each member of a rollout, by (UID, member).
+    member_phases: BTreeMap<(String, String), MemberPhase>,
     /// Assignments, by (member, rollout name).
     assignments: BTreeMap<(String, String), AssignmentFacts>,
     /// The fence of each report, by (member, rollout name).
@@ -114,8 +114,8 @@ impl StoreIndex {
                 self.payloads.insert((uid.to_owned(), Revision(revision.to_owned())), hash);
             }
             Key::Member { uid, member } => {
-                let MemberRecord { stage, .. } = decode(value)?;
-                self.member_stages.insert((uid.to_owned(), member.to_owned()), stage);
+                let MemberRecord { phase, .. } = decode(value)?;
+                self.member_phases.insert((uid.to_owned(), member.to_owned()), phase);
             }
             Key::Assignment { member, rollout } => {
                 self.assignments.insert((member.to_owned(), rollout.to_owned()), AssignmentFacts::of(decode(value)?));
@@ -196,7 +196,7 @@ impl StoreIndex {
     }
 
     fn check_member_records(&self, violations: &mut Vec<Violation>) {
-        for ((uid, member), stage) in &self.member_stages {
+        for ((uid, member), phase) in &self.member_phases {
             let subject = || keys::member(uid, member);
             let Some(header) = self.headers.get(uid) else {
                 violations.push(Violation::new(subject(), "orphaned: the rollout has no header"));
@@ -204,11 +204,11 @@ impl StoreIndex {
             };
             // A withdrawing member may have no assignment: a recreated rollout with the same name may have taken over
             // the assignment and then removed it.
-            let needs_assignment = !matches!(stage, MemberStage::Planned | MemberStage::Withdrawing);
+            let needs_assignment = !matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing);
             if needs_assignment && !self.assignments.contains_key(&(member.clone(), header.name.clone())) {
                 violations.push(Violation::new(
                     subject(),
-                    format!("the cluster is in stage {stage:?} but has no assignment"),
+                    format!("the cluster is in phase {phase:?} but has no assignment"),
                 ));
             }
         }
@@ -229,7 +229,7 @@ impl StoreIndex {
             check(header.is_some_and(|header| header.name == *rollout), &|| {
                 format!("rollout '{rollout}' with UID {uid} not found")
             });
-            check(self.member_stages.contains_key(&(uid.clone(), member.clone())), &|| {
+            check(self.member_phases.contains_key(&(uid.clone(), member.clone())), &|| {
                 format!("rollout {uid} has no record for this cluster")
             });
             let needs_claim = matches!(intent, Intent::Observe | Intent::Apply);
@@ -313,7 +313,7 @@ impl StoreIndex {
     /// [`rollout_core::RolloutState::is_fully_deleted`].
     fn is_finalized(&self, uid: &str) -> bool {
         let is_released = self.headers.get(uid).is_some_and(|header| header.finalizer_released);
-        is_released && !self.member_stages.keys().any(|(record_uid, _)| record_uid == uid)
+        is_released && !self.member_phases.keys().any(|(record_uid, _)| record_uid == uid)
     }
 }
 

@@ -9,7 +9,7 @@ import {
 // Poll interval while the run is in progress.
 const POLL_MILLIS = 5_000;
 
-const STAGES = {
+const PHASES = {
   Updating: { tone: "busy", text: "updating" },
   Pausing: { tone: "neutral", text: "pause" },
   AwaitingApproval: { tone: "busy", text: "waiting for approval" },
@@ -18,7 +18,7 @@ const STAGES = {
   RollingBack: { tone: "bad", text: "rolling back" },
 };
 // Hold reasons that are not errors.
-const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Approval: STAGES.AwaitingApproval };
+const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Approval: PHASES.AwaitingApproval };
 const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
 const USER_EVENTS = new Set(["Approved", "Aborted", "Retried", "Paused", "Resumed", "HubAccepted"]);
@@ -105,35 +105,35 @@ export function describeGaps({ missingFiles, deletedUntil, deletionReason }) {
   return parts.join(" ");
 }
 
-// Merges consecutive decisions with the same step, stage and hold reason. Decisions after the end of the run, such as
+// Merges consecutive decisions with the same step, phase and hold reason. Decisions after the end of the run, such as
 // catch-ups and drift corrections, are ignored.
 function timelineSegments(decisions, [started, end]) {
   const segments = [];
-  for (const { at, step, stage, holdReason } of decisions.filter(({ at }) => at <= end)) {
+  for (const { at, step, phase, holdReason } of decisions.filter(({ at }) => at <= end)) {
     const last = segments.at(-1);
-    if (last?.step === step && last.stage === stage && (last.holdReason === holdReason || stage === "RollingBack")) continue;
+    if (last?.step === step && last.phase === phase && (last.holdReason === holdReason || phase === "RollingBack")) continue;
     if (last) last.to = at;
-    segments.push({ from: Math.max(at, started), to: end, step, stage, holdReason });
+    segments.push({ from: Math.max(at, started), to: end, step, phase, holdReason });
   }
-  return segments.filter(({ stage }) => STAGES[stage]);
+  return segments.filter(({ phase }) => PHASES[phase]);
 }
 
-function segmentStyle(stage, holdReason) {
-  if (!holdReason || stage === "RollingBack") return STAGES[stage];
+function segmentStyle(phase, holdReason) {
+  if (!holdReason || phase === "RollingBack") return PHASES[phase];
   return PLANNED_HOLDS[holdReason] ?? { tone: "bad", text: `on hold (${holdReason})` };
 }
 
 function drawTimeline(decisions, span) {
   const total = Math.max(1, span[1] - span[0]);
   const segments = timelineSegments(decisions, span);
-  byId("run-timeline").replaceChildren(...segments.map(({ from, to, step, stage, holdReason }) => {
-    const { tone, text } = segmentStyle(stage, holdReason);
+  byId("run-timeline").replaceChildren(...segments.map(({ from, to, step, phase, holdReason }) => {
+    const { tone, text } = segmentStyle(phase, holdReason);
     const label = `step ${step}: ${text}`;
     const item = group("li", `tone-${tone}`, element("span", "", label), element("small", "", duration(to - from)));
     item.title = `${label}, ${absoluteTime(from)} to ${absoluteTime(to)}`;
     // Proportional to the duration, with a minimum that keeps short segments visible.
     item.style.flexGrow = String(Math.max(4, (100 * (to - from)) / total));
-    item.dataset.stage = stage;
+    item.dataset.phase = phase;
     return item;
   }));
   byId("run-timeline").hidden = segments.length === 0;

@@ -10,7 +10,7 @@ use crate::decide::draft::Draft;
 use crate::decide::failures;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, Stage, WaitingOn, waiting_on};
+use crate::{ActionInfo, RunPhase, WaitingOn, waiting_on};
 
 /// The maximum length of the stored description of the run's problem.
 const MAX_PROBLEM_CHARS: usize = 360;
@@ -21,25 +21,29 @@ pub(super) fn handle_abort(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     check_revision(action, &run.revision, "the run")?;
     let on_hold = hold_to_release(draft, action)?.is_some();
     let (number, revision) = (run.number, run.revision.short());
-    let rejection = match run.stage {
+    let rejection = match run.phase {
         _ if run.is_restoring() => {
             Some("restores the accepted revision, so there is nothing to roll back. To stop it, set another payload.")
         }
-        Stage::Updating | Stage::Pausing(_) | Stage::AwaitingApproval | Stage::Soaking(_) | Stage::Finishing => None,
-        Stage::RollingBack if on_hold => return Ok(resume_rollback(draft, action, number)),
-        Stage::RollingBack => Some("is already rolling back. Wait for the rollback to finish."),
-        Stage::Succeeded => Some("has already succeeded. To undo it, restore the previous spec."),
-        Stage::Halted => {
+        RunPhase::Updating
+        | RunPhase::Pausing(_)
+        | RunPhase::AwaitingApproval
+        | RunPhase::Soaking(_)
+        | RunPhase::Finishing => None,
+        RunPhase::RollingBack if on_hold => return Ok(resume_rollback(draft, action, number)),
+        RunPhase::RollingBack => Some("is already rolling back. Wait for the rollback to finish."),
+        RunPhase::Succeeded => Some("has already succeeded. To undo it, restore the previous spec."),
+        RunPhase::Halted => {
             Some("has finished, and healthy clusters keep the revision. To undo it, restore the previous spec.")
         }
-        Stage::RolledBack | Stage::Failed => Some("was already rolled back, so there is nothing to abort"),
+        RunPhase::RolledBack | RunPhase::Failed => Some("was already rolled back, so there is nothing to abort"),
     };
     if let Some(rejection) = rejection {
         return Err(Rejection(format!("Run {number} {rejection}")));
     }
     let abort_context = format_abort_context(draft, action);
     draft.state.header.hold = None;
-    failures::stop_and_quarantine(draft, Stage::RollingBack);
+    failures::stop_and_quarantine(draft, RunPhase::RollingBack);
     if let Some(run) = draft.run_mut(CampaignKind::Latest) {
         run.failure.aborted_by = Some(action.spec.user.clone());
         run.failure.abort_context = abort_context;

@@ -11,7 +11,7 @@ use super::{
 use crate::decide::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, Stage, WaitingOn};
+use crate::{ActionInfo, RunPhase, WaitingOn};
 
 /// Checks that an approval can still apply. A valid approval stays pending while the step waits for anything else, so
 /// it is neither lost nor applied early.
@@ -53,7 +53,7 @@ pub(in crate::decide) fn request_approval(draft: &mut Draft<'_>) {
     let assigned_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
     let rollout_name = draft.state.header.name.clone();
     let Some(run) = draft.active_run_mut() else { return };
-    run.stage = Stage::AwaitingApproval;
+    run.phase = RunPhase::AwaitingApproval;
     let waiting_reason = WaitingOn::approval(run, assigned_count);
     draft.emit_event(EventKind::Normal, "ApprovalRequired", &waiting_reason.message(&rollout_name));
 }

@@ -20,7 +20,7 @@ use crate::decide::{build_assignment, gate};
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::progress::tally::MemberCategory;
-use crate::{ActionInfo, MemberRecord, Outage, Payload, Rollout, Run, Stage};
+use crate::{ActionInfo, MemberRecord, Outage, Payload, Rollout, Run, RunPhase};
 
 pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft)?;
@@ -43,8 +43,8 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         lift_quarantine(draft, payload)
     } else {
         check_started(&run, payload)?;
-        match run.stage {
-            Stage::Succeeded => describe_retry_after_success(draft, CampaignKind::Latest)?,
+        match run.phase {
+            RunPhase::Succeeded => describe_retry_after_success(draft, CampaignKind::Latest)?,
             _ if run.is_progressing() => describe_retry_in_run(draft, &run)?,
             _ => return Err(Rejection(format!("Run {} has not finished. Retry after it finishes.", run.number))),
         }
@@ -92,7 +92,7 @@ fn restart_from_first_step(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run
     draft.state.header.hold = None;
     if let Some(run) = draft.active_run_mut().filter(|run| !run.restoring) {
         run.step = 0;
-        run.stage = Stage::Updating;
+        run.phase = RunPhase::Updating;
     }
     let effect = "The run restarts from its first step.";
     emit_retried(draft, action, run, effect);
@@ -103,7 +103,7 @@ fn check_finished(run: &Run, payload: &Payload) -> Result<(), Rejection> {
     if run.revision != payload.revision || run.is_finished() {
         return Ok(());
     }
-    let activity = if run.stage == Stage::RollingBack { "is rolling back" } else { "is finishing" };
+    let activity = if run.phase == RunPhase::RollingBack { "is rolling back" } else { "is finishing" };
     Err(Rejection(format!("Run {} {activity}. Retry after it ends.", run.number)))
 }
 
@@ -168,8 +168,8 @@ pub(in crate::decide) fn apply_retry(draft: &mut Draft<'_>, kind: CampaignKind, 
         run.retry && !is_blocked && (kind == CampaignKind::CatchUp || Some(&run.revision) == desired_revision)
     };
     let Some(run) = draft.run(kind).filter(is_requested).cloned() else { return };
-    match run.stage {
-        Stage::Succeeded => requeue_failed_members(draft, kind),
+    match run.phase {
+        RunPhase::Succeeded => requeue_failed_members(draft, kind),
         _ if run.is_progressing() => restart_blocked_members(draft, &run),
         // The run has failed, so the retry is carried out by starting a new run.
         _ => return,
@@ -209,7 +209,7 @@ fn restart_blocked_members(draft: &mut Draft<'_>, run: &Run) {
             return;
         }
         draft.update_record(CampaignKind::Latest, &name, |record| {
-            record.stage = record.stage.restarted_at(since);
+            record.phase = record.phase.restarted_at(since);
             record.outage = Outage::None;
             record.retried_at = since;
         });

@@ -1,4 +1,4 @@
-//! Selects the reason a rollout is waiting. Reasons that block everything take precedence over the next stage of normal
+//! Selects the reason a rollout is waiting. Reasons that block everything take precedence over the next phase of normal
 //! progress.
 //!
 //! The reason describes the latest run. A hold of the other [`crate::Campaign`], the catch-up to the last accepted
@@ -22,8 +22,8 @@ use crate::progress::tally::{MemberCategory, describe_unhealthy, progress_deadli
 use crate::recovery::hub::missing_hold_end;
 use crate::status::view::RolloutView;
 use crate::{
-    Clock, DesiredState, Hold, Inputs, MemberProblem, MemberStage, Millis, Payload, RollbackCheck, Rollout,
-    RolloutState, Run, ShortList, Stage, detect_hub_restore, is_missing, select_members,
+    Clock, DesiredState, Hold, Inputs, MemberPhase, MemberProblem, Millis, Payload, RollbackCheck, Rollout,
+    RolloutState, Run, RunPhase, ShortList, detect_hub_restore, is_missing, select_members,
 };
 
 /// Returns the reason the rollout is waiting, or `None` if it is done.
@@ -80,21 +80,21 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
     }
     let Some(payload) = &rollout.payload else { return Some(WaitingOn::NoPayload) };
     let run = state.run().filter(|run| run.revision == payload.revision);
-    let is_finishing = run.is_some_and(|run| run.stage == Stage::Finishing);
+    let is_finishing = run.is_some_and(|run| run.phase == RunPhase::Finishing);
     if state.header.quarantine.contains(&payload.revision) && !is_finishing {
         return Some(quarantine_reason(view, payload));
     }
     let Some(run) = run.filter(|run| !run.awaits_rerun()) else {
         return Some(reason_before_start(state, rollout, inputs));
     };
-    match run.stage {
-        Stage::Succeeded => return catch_up_reason(view, rollout, run),
-        Stage::Finishing => return Some(finishing_reason(view, run)),
+    match run.phase {
+        RunPhase::Succeeded => return catch_up_reason(view, rollout, run),
+        RunPhase::Finishing => return Some(finishing_reason(view, run)),
         _ if run.is_finished() => return None,
         _ => {}
     }
     if rollout.paused {
-        return Some(WaitingOn::Paused { remaining_millis: remaining_pause_millis(&run.stage, inputs.now) });
+        return Some(WaitingOn::Paused { remaining_millis: remaining_pause_millis(&run.phase, inputs.now) });
     }
     if state.planned_members().is_empty() {
         let no_members = workload_missing_everywhere(state, run, inputs).or_else(|| claim_conflict(rollout, inputs));
@@ -181,7 +181,7 @@ fn selection_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Opt
     let RolloutView { state, inputs, .. } = view;
     let selected = select_members(rollout, &inputs.members).members;
     let planned: BTreeSet<&String> = state.planned_members().iter().collect();
-    if selected.iter().any(|name| !planned.contains(name) && state.stage_of(name) != MemberStage::Skipped) {
+    if selected.iter().any(|name| !planned.contains(name) && state.phase_of(name) != MemberPhase::Skipped) {
         return Some(WaitingOn::Decision);
     }
     let is_empty = selected.is_empty() || planned.is_empty();
@@ -240,7 +240,7 @@ fn quarantine_reason(view: &RolloutView<'_>, payload: &Payload) -> WaitingOn {
     let Some(run) = state.run().filter(|run| run.revision == payload.revision) else {
         return WaitingOn::Quarantined { payload: description, cause: String::new() };
     };
-    if run.stage == Stage::Failed {
+    if run.phase == RunPhase::Failed {
         let members = rolling_back_members(view);
         if !members.is_empty() {
             return WaitingOn::RollbackIncomplete { members, payload: description };
@@ -250,8 +250,8 @@ fn quarantine_reason(view: &RolloutView<'_>, payload: &Payload) -> WaitingOn {
             return WaitingOn::NoKnownGoodState { members, payload: description, cause: run.describe_failure() };
         }
     }
-    if run.stage == Stage::Halted {
-        let on_revision = state.planned_members().iter().filter(|name| state.stage_of(name).is_assigned()).count();
+    if run.phase == RunPhase::Halted {
+        let on_revision = state.planned_members().iter().filter(|name| state.phase_of(name).is_assigned()).count();
         return WaitingOn::MaxFailuresExceeded { cause: run.describe_failure(), on_revision, payload: description };
     }
     WaitingOn::Quarantined { payload: description, cause: run.describe_failure() }
@@ -297,9 +297,9 @@ fn claim_conflict(rollout: &Rollout, inputs: &Inputs) -> Option<WaitingOn> {
     (!holders.is_empty()).then_some(WaitingOn::Conflicted { holders })
 }
 
-fn remaining_pause_millis(stage: &Stage, now: Millis) -> Option<i64> {
-    match stage {
-        Stage::Pausing(clock) | Stage::Soaking(clock) => Some(match clock {
+fn remaining_pause_millis(phase: &RunPhase, now: Millis) -> Option<i64> {
+    match phase {
+        RunPhase::Pausing(clock) | RunPhase::Soaking(clock) => Some(match clock {
             Clock::Running { ends_at } => (ends_at - now).max(0),
             Clock::Stopped { remaining_millis } => *remaining_millis,
         }),
@@ -410,21 +410,21 @@ fn normal_progress(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
         return Some(WaitingOn::ControlGroupDegraded { text: degraded.text.clone() });
     }
     let members = view.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
-    let timer_ends_at = match run.stage {
-        Stage::Pausing(Clock::Running { ends_at }) | Stage::Soaking(Clock::Running { ends_at }) => Some(ends_at),
+    let timer_ends_at = match run.phase {
+        RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at }) => Some(ends_at),
         _ => None,
     };
     // Report members that need manual pod deletion immediately instead of at the end of the pause.
     if let Some(until) =
         timer_ends_at.filter(|until| *until > inputs.now && view.count(MemberCategory::AwaitingPodDeletion) == 0)
     {
-        let soaking = matches!(run.stage, Stage::Soaking(_));
+        let soaking = matches!(run.phase, RunPhase::Soaking(_));
         return Some(if soaking { WaitingOn::Soak { until, members } } else { WaitingOn::Pause { until, members } });
     }
     if let Some(waiting_reason) = members_in_progress(view, run, false).or_else(|| missing_evidence(view, run)) {
         return Some(waiting_reason);
     }
-    let awaits_approval = run.stage == Stage::AwaitingApproval;
+    let awaits_approval = run.phase == RunPhase::AwaitingApproval;
     let unconfigured = gate.is_none() && inputs.gates.mode_without_gate(run) == GateMode::Hold;
     if let Some(gate) = gate.filter(|gate| !(awaits_approval && gate.passes())) {
         return Some(gate_reason(&gate, inputs.now));
@@ -488,7 +488,7 @@ fn members_in_progress(view: &RolloutView<'_>, run: &Run, is_catching_up: bool) 
     let mut awaiting = view.problems(CampaignKind::Latest, MemberCategory::AwaitingPodDeletion);
     if is_catching_up {
         let is_applying =
-            |member: &MemberProblem| matches!(view.state.stage_of(&member.name), MemberStage::Applying { .. });
+            |member: &MemberProblem| matches!(view.state.phase_of(&member.name), MemberPhase::Applying { .. });
         awaiting = awaiting.first.into_iter().filter(is_applying).collect();
     }
     if let Some(members) = non_empty(awaiting) {

@@ -1,0 +1,64 @@
+//! The rollouts that a rollout depends on (rule 60).
+
+use std::collections::BTreeMap;
+
+use crds::Revision;
+use serde::{Deserialize, Serialize};
+
+use crate::Millis;
+
+/// The state of the rollouts in `dependsOn`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Dependencies {
+    /// The dependencies that exist on the hub and are not being deleted, by name.
+    pub rollouts: BTreeMap<String, DependencyInfo>,
+    /// A path of names from the rollout back to itself, such as `[app, database, app]`. Empty if there is none.
+    pub cycle: Vec<String>,
+}
+
+/// The state of one dependency.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DependencyInfo {
+    /// The dependency's `metadata.uid`.
+    pub uid: String,
+    /// The dependency's `metadata.generation`.
+    pub generation: i64,
+    /// The revision of its spec. `None` if the spec has no payload, is invalid or is not validated yet.
+    pub revision: Option<Revision>,
+    /// Whether `revision` is quarantined.
+    pub is_quarantined: bool,
+    /// Its accepted revision.
+    pub accepted_revision: Option<Revision>,
+    /// The generation at which the accepted revision's run started, or 0 if unknown.
+    pub accepted_generation: i64,
+}
+
+/// The dependencies as they were when a payload was set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Prerequisites {
+    /// The revision of the payload.
+    pub revision: Revision,
+    /// The time before which the run does not start, because a dependency may be changed by the same `kubectl apply`.
+    pub not_before: Millis,
+    /// The dependencies by name. Each has a revision.
+    pub rollouts: BTreeMap<String, DependencyInfo>,
+}
+
+impl Dependencies {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl DependencyInfo {
+    /// Returns whether the dependency has accepted the revision that it had in `required`, or a later one.
+    pub(crate) fn satisfies(&self, required: &Self) -> bool {
+        let accepted = &self.accepted_revision;
+        let is_later = (self.accepted_generation > required.generation || *accepted == self.revision)
+            && *accepted != required.accepted_revision;
+        accepted.is_some() && (*accepted == required.revision || is_later)
+    }
+}
