@@ -87,6 +87,18 @@ impl Payload {
         objects.is_empty() || objects.iter().any(ObjectRef::serves_requests)
     }
 
+    /// Returns a copy with this `ifMissing`, which does not change the revision.
+    #[must_use]
+    pub fn with_if_missing(&self, if_missing: IfMissing) -> Self {
+        let mut payload = self.clone();
+        match &mut payload.content {
+            Content::Images(workload) => workload.if_missing = if_missing,
+            Content::Manifests(_) => {}
+            Content::Fields(fields) => fields.if_missing = if_missing,
+        }
+        payload
+    }
+
     /// Returns the policy for members that do not have the workload. Missing manifest objects are always created.
     pub fn if_missing(&self) -> IfMissing {
         match &self.content {

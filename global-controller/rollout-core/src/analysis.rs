@@ -18,11 +18,12 @@ pub(crate) mod schedule;
 pub(crate) mod series;
 pub(crate) mod verdict;
 pub(crate) mod warnings;
+pub(crate) mod window;
 
 use crds::GateMode;
 
 use crate::model::claims::targets;
-use crate::{Address, Clock, Gate, GateId, GateSettings, Millis, Rollout, RolloutState, Run, RunPhase};
+use crate::{Address, Analysis, Clock, Gate, GateId, GateSettings, Millis, Rollout, RolloutState, Run, RunPhase};
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
@@ -44,6 +45,8 @@ impl GateSettings {
 pub(crate) struct ActiveGate<'a> {
     pub run: &'a Run,
     pub gate: &'a Gate,
+    /// The index of the stage whose members are measured.
+    pub stage: usize,
     pub id: GateId,
     /// The time at which the gate's timer expires. `None` while the rollout is paused, and for background analysis.
     pub ends_at: Option<Millis>,
@@ -66,7 +69,7 @@ impl<'a> ActiveGate<'a> {
             _ => return None,
         };
         let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };
-        Some(Self { run, gate, id, ends_at, background: false })
+        Some(Self { run, gate, stage: run.stage_index, id, ends_at, background: false })
     }
 
     /// Returns whether the gate's timer has expired.
@@ -114,7 +117,10 @@ pub enum MissingSource {
 /// A rollout without `analysis` needs no source, and `gates.whenUnconfigured` applies instead. Addresses are checked
 /// against the current configuration, not against the run's stored defaults.
 pub(crate) fn missing_source(rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
-    let analysis = rollout.analysis.as_ref()?;
+    rollout.pipeline.analyses().find_map(|(_, analysis)| missing_source_of(analysis, rollout, settings))
+}
+
+fn missing_source_of(analysis: &Analysis, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
     if let Some(address) = &analysis.address {
         let allowed = settings.allowed_origins.iter().map(ToString::to_string).collect();
         return (!address.has_origin_in(&settings.allowed_origins))
@@ -140,6 +146,6 @@ impl RolloutState {
     /// Returns whether metrics are currently being measured, by a gate or its preflight.
     pub fn is_measured(&self) -> bool {
         let measures = |run: &Run| ActiveGate::is_any_active(run) || preflight::has_candidates(self);
-        !self.header.deleting && self.run().is_some_and(measures)
+        !self.header.deleting && self.run().into_iter().chain(self.run_in_window()).any(measures)
     }
 }

@@ -11,7 +11,7 @@
 //!          ├─ only reports: sync spec ▶ LATEST ▶ assign ────────────────────────────────────────────────────┤
 //!          └─ otherwise:    claims, sync spec and members ▶ LATEST ▶ CATCH-UP ▶ withdraw leavers ▶ assign ──┤
 //!                                                                                                           ▼
-//! LATEST   = observe ▶ failures ▶ rollback ▶ retry ▶ advance                                             finish
+//! LATEST   = observe ▶ failures ▶ rollback ▶ retry ▶ advance ▶ rollback window                           finish
 //! CATCH-UP = sync members ▶ observe ▶ failures ▶ retry ▶ advance ▶ assign
 //! ```
 //!
@@ -45,13 +45,17 @@ mod finish;
 mod gate;
 mod history;
 mod inherit;
+mod late_rollback;
 mod membership;
 mod observe;
 mod recover;
+mod replan;
 mod revert;
 mod rollback;
 mod skip;
-pub(crate) mod sync_spec;
+mod stages;
+mod start;
+mod sync_spec;
 mod timer;
 
 use std::collections::BTreeSet;
@@ -66,7 +70,7 @@ use crate::{
 };
 use draft::{Carryover, Draft};
 
-pub(crate) use sync_spec::new_run;
+pub(crate) use start::new_run;
 
 /// Decides what to do next.
 ///
@@ -115,7 +119,8 @@ impl Decider {
 
     /// Decides what to do next. The previous decision must have been committed, unless it changed nothing.
     pub fn decide(&mut self, state: &RolloutState, inputs: &Inputs, changes: InputChanges) -> Decision {
-        let inputs = inputs.not_before(state.header.decided_at);
+        let is_queued = |state: &RolloutState| state.run_ahead_of_queue(inputs).is_some();
+        let inputs = state.effective_inputs(inputs);
         let cache = self
             .0
             .take()
@@ -128,12 +133,15 @@ impl Decider {
             }
             _ => None,
         };
-        let (draft, selection) = incremental.unwrap_or_else(|| {
+        let (mut draft, selection) = incremental.unwrap_or_else(|| {
             let mut draft = Draft::new(state, &inputs);
             let selection = run_phases(&mut draft, None);
             (draft, selection)
         });
-        let selection = selection.filter(|_| can_decide_incrementally(&draft));
+        // When the queue is released, the next decision sees another spec.
+        let is_spec_outdated = is_queued(state) != is_queued(&draft.state);
+        draft.has_more |= is_spec_outdated;
+        let selection = selection.filter(|_| !is_spec_outdated && can_decide_incrementally(&draft));
         let (decision, mut carryover) = finish::finish_decision(draft, state);
         // Committing this decision changes the records and assignments of these members, so the next decision must
         // reexamine them.
@@ -146,10 +154,11 @@ impl Decider {
     }
 }
 
-/// Returns whether the reports triggered something that requires a scan of all members: the end of the run, after which
-/// late joiners matter, or the start of a catch-up.
+/// Returns whether the reports triggered something that requires a scan of all members: the end of the run or of a stage,
+/// after which late joiners matter, or the start of a catch-up.
 fn needs_full_scan(draft: &Draft<'_>) -> bool {
     draft.has_run_just_ended()
+        || draft.needs_replan
         || sync_spec::has_catch_up_newcomers(draft, draft.dirty_members.iter().flatten().chain(&draft.changed_members))
 }
 
@@ -164,6 +173,7 @@ fn can_decide_incrementally(draft: &Draft<'_>) -> bool {
     let has_no_action_or_restore = inputs.actions.is_empty() && inputs.hub.restored.is_none();
     is_only_run_in_progress
         && has_no_action_or_restore
+        && state.header.prerequisites.as_ref().is_none_or(|recorded| recorded.not_before <= inputs.now)
         && state.header.hold.is_none()
         && state.header.contested_with.is_empty()
 }
@@ -259,6 +269,7 @@ fn handle_failures_only(draft: &mut Draft<'_>) {
     observe::update_members(draft, CampaignKind::Latest);
     failures::handle_failures(draft, CampaignKind::Latest);
     rollback::advance_rollback(draft);
+    late_rollback::check_window(draft);
     observe::update_members(draft, CampaignKind::CatchUp);
     failures::handle_failures(draft, CampaignKind::CatchUp);
     assign::sync_policies(draft, CampaignKind::CatchUp);
@@ -291,6 +302,8 @@ fn advance_latest(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSe
     rollback::advance_rollback(draft);
     actions::apply_retry(draft, CampaignKind::Latest, rollout);
     advance::advance_run(draft, rollout, selection);
+    late_rollback::sync_window(draft, rollout);
+    late_rollback::check_window(draft);
     advance::advance_catch_up_waves(draft, CampaignKind::Latest, rollout);
 }
 

@@ -70,7 +70,7 @@ pub struct DefaultRate {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GateDefaults {
-    /// The source to use if the rollout names none.
+    /// The source to use if the rollout names none. Empty if none is configured.
     pub source: String,
     /// The success rate rule to use if the rollout defines none.
     pub success_rate: DefaultRate,
@@ -102,22 +102,14 @@ impl GateSettings {
         declared.or_else(|| self.query_languages.get(source).copied()).unwrap_or_default() == QueryLanguage::PromQl
     }
 
-    /// Returns the defaults for a new run, or `None` if the run needs a source and none is configured.
-    pub(crate) fn defaults(&self, analysis: Option<&Analysis>) -> Option<GateDefaults> {
-        let needs_source = analysis.is_none_or(Analysis::needs_source);
-        let source = self.sources.first().cloned().or_else(|| (!needs_source).then(String::new))?;
-        Some(GateDefaults { source, success_rate: self.success_rate.clone() })
-    }
-
     /// Returns the defaults that a run should use, given those it has already `stored`. Stored defaults are kept,
-    /// unless they have no source and the analysis now needs one.
-    pub(crate) fn refresh_defaults(
-        &self,
-        stored: Option<GateDefaults>,
-        analysis: Option<&Analysis>,
-    ) -> Option<GateDefaults> {
-        let needs_source = analysis.is_none_or(Analysis::needs_source);
-        stored.filter(|stored| !(needs_source && stored.source.is_empty())).or_else(|| self.defaults(analysis))
+    /// unless they have no source and the run needs one.
+    pub(crate) fn defaults(&self, stored: Option<GateDefaults>, needs_source: bool) -> GateDefaults {
+        let is_outdated = |stored: &GateDefaults| needs_source && stored.source.is_empty() && !self.sources.is_empty();
+        stored.filter(|stored| !is_outdated(stored)).unwrap_or_else(|| GateDefaults {
+            source: self.sources.first().cloned().unwrap_or_default(),
+            success_rate: self.success_rate.clone(),
+        })
     }
 }
 
@@ -149,13 +141,13 @@ pub struct Analysis {
 }
 
 impl Analysis {
-    /// Returns the rollout's own queries, each with the path of its field.
-    pub fn queries(&self) -> Vec<(String, &Template)> {
+    /// Returns the rollout's own queries, each with its path below the analysis at `field`.
+    pub fn queries(&self, field: &str) -> Vec<(String, &Template)> {
         let rate = self.success_rate.iter().filter_map(|rate| rate.queries.as_ref());
         let rate = rate.flat_map(|(good, total)| [("good", good), ("total", total)]);
-        let rate = rate.map(|(name, query)| (format!("spec.analysis.successRate.{name}"), query));
+        let rate = rate.map(|(name, query)| (format!("{field}.successRate.{name}"), query));
         let metrics = self.metrics.iter().enumerate().filter_map(|(index, metric)| match &metric.rule {
-            Rule::Values { query, .. } => Some((format!("spec.analysis.metrics[{index}].query"), query)),
+            Rule::Values { query, .. } => Some((format!("{field}.metrics[{index}].query"), query)),
             Rule::SuccessRate { .. } | Rule::Drop { .. } => None,
         });
         rate.chain(metrics).collect()
@@ -336,7 +328,7 @@ impl Metric {
 impl Gate {
     /// Builds the gate of a rollout from its analysis and the run's defaults.
     ///
-    /// Returns `None` if the gate needs defaults and there are none, or if the rollout has no analysis and its payload
+    /// Returns `None` if the gate needs a source and there is none, or if the rollout has no analysis and its payload
     /// serves no requests.
     pub(crate) fn of(
         analysis: Option<&Analysis>,
@@ -351,7 +343,10 @@ impl Gate {
             let (alerts, schedule) = (analysis.alerts.clone(), analysis.schedule);
             return Some(Self { source, from, query_language: None, metrics, alerts, schedule });
         }
-        defaults.map(|defaults| Self::with_metrics(analysis, defaults))
+        let needs_source = analysis.is_none_or(Analysis::needs_source);
+        defaults
+            .filter(|defaults| !(needs_source && defaults.source.is_empty()))
+            .map(|defaults| Self::with_metrics(analysis, defaults))
     }
 
     fn with_metrics(analysis: Option<&Analysis>, defaults: &GateDefaults) -> Self {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crds::{
     ActionKind, ActionOutcome, FailureTolerance, Intent, OnDrift, Revision, RollbackMode, RolloutAssignmentSpec,
+    StagePhase,
 };
 
 use crate::common::format;
@@ -66,31 +67,46 @@ pub fn lint_decision(before: &RolloutState, decision: &Decision, inputs: &Inputs
 /// Only an `Approve` action removes a pending approval. Until then, the started waves do not grow beyond its weight.
 pub fn lint_approvals(before: &RolloutState, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
     let mut violations = Vec::new();
-    let Some(Campaign { run, members, wave_end }) = &state.latest else { return violations };
+    let Some(run) = state.run() else { return violations };
     // Restored records may list approvals that were given after the backup.
     if run.is_failed_or_aborted() || is_recovering(before, inputs) {
         return violations;
     }
-    let previous = before.latest.as_ref().filter(|previous| previous.run.number == run.number);
-    let pending = run.pending_approvals();
-    let mut required = previous.map_or_else(|| pending.clone(), |previous| previous.run.pending_approvals());
-    required.dedup();
+    let previous = before.run().filter(|previous| previous.number == run.number);
     let is_applied_now = |uid: &str| {
         let outcome = state.header.handled.get(uid).map(|handled| handled.outcome);
         outcome == Some(ActionOutcome::Applied) && before.header.handled.get(uid).is_none()
     };
-    let approvals = inputs.actions.iter().filter(|action| action.spec.action == ActionKind::Approve);
-    let approved_steps: BTreeSet<i32> =
-        approvals.filter(|action| is_applied_now(&action.uid)).map(|action| action.spec.step).collect();
-    for weight in required.into_iter().skip(approved_steps.len()) {
-        let percent = weight.percent();
-        require(pending.contains(&weight), &mut violations, || {
-            format!("the approval at {percent}% is no longer pending, but was not given")
-        });
-        let allowed = weight.of(members.len()).max(previous.map_or(0, |previous| previous.wave_end));
-        require(*wave_end <= allowed, &mut violations, || {
-            format!("{wave_end} members are in started waves before the approval at {percent}%, {allowed} allowed")
-        });
+    for (index, stage) in run.stages.iter().enumerate().filter(|(_, stage)| stage.phase != StagePhase::Skipped) {
+        let old = previous.and_then(|run| Some((run, run.stages.iter().position(|old| old.name == stage.name)?)));
+        let (pending, location) = (run.pending_approvals_of(index), format::in_stage(&stage.name));
+        let mut required = old.map_or_else(|| pending.clone(), |(run, index)| run.pending_approvals_of(index));
+        required.dedup();
+        let approvals = inputs
+            .actions
+            .iter()
+            .filter(|action| action.spec.action == ActionKind::Approve && action.spec.stage == stage.name);
+        let approved_steps: BTreeSet<i32> =
+            approvals.filter(|action| is_applied_now(&action.uid)).map(|action| action.spec.step).collect();
+        for weight in required.into_iter().skip(approved_steps.len()) {
+            let (percent, started) = (weight.percent(), stage.started);
+            require(pending.contains(&weight), &mut violations, || {
+                format!("the approval at {percent}%{location} is no longer pending, but was not given")
+            });
+            let allowed = weight.of(stage.members).max(old.map_or(0, |(run, index)| run.stage_at(index).started));
+            // A member that was already started may have moved here from another stage.
+            let is_new =
+                |name: &String| state.stage_of(name, inputs) == stage.name && !before.started_members().contains(name);
+            require(
+                started <= allowed || (previous.is_some() && !state.started_members().iter().any(is_new)),
+                &mut violations,
+                || {
+                    format!(
+                        "{started} members are in started waves before the approval at {percent}%{location}, {allowed} allowed"
+                    )
+                },
+            );
+        }
     }
     violations
 }
@@ -100,8 +116,15 @@ pub fn lint_approvals(before: &RolloutState, state: &RolloutState, inputs: &Inpu
 fn is_same_position(before: &RolloutState, state: &RolloutState) -> bool {
     let position = |state: &RolloutState| {
         let campaigns = [&state.latest, &state.catch_up].into_iter().flatten();
-        let positions = campaigns
-            .map(|campaign| (campaign.run.number, campaign.run.step, campaign.wave_end, campaign.run.phase.clone()));
+        let positions = campaigns.map(|campaign| {
+            (
+                campaign.run.number,
+                campaign.run.stage_index,
+                campaign.run.step,
+                campaign.wave_end,
+                campaign.run.phase.clone(),
+            )
+        });
         let header = &state.header;
         (positions.collect::<Vec<_>>(), header.hold, header.deleting, header.settled_run, header.quarantine.len())
     };
@@ -178,11 +201,13 @@ fn lint_run(state: &RolloutState, run: &Run, violations: &mut Vec<String>) {
         || format!("retry requested for a run that is {phase:?}"),
     );
     let on_hold = state.header.hold.is_some();
-    require(
-        !run.is_progressing() || run.failures <= run.limits.failures || is_manual(run) || on_hold,
-        violations,
-        || format!("the run is progressing with {} failures, {} allowed", run.failures, run.limits.failures),
-    );
+    require(!run.is_progressing() || !run.exceeds_budget() || is_manual(run) || on_hold, violations, || {
+        format!(
+            "the run is progressing with {} failures, {} allowed",
+            run.worst_stage().failures,
+            run.worst_stage().failure_limit
+        )
+    });
     if *phase == RunPhase::Succeeded {
         require(state.header.accepted_revision.as_ref() == Some(&run.revision), violations, || {
             "the run succeeded, but its revision is not accepted".to_owned()
@@ -212,7 +237,7 @@ pub fn lint_assignments(decision: &Decision, inputs: &Inputs) -> Vec<String> {
     let state = &decision.state;
     let Some(latest) = &state.latest else { return violations };
     let catch_up = state.catch_up.as_ref();
-    let mut runs_with_new_apply = BTreeSet::new();
+    let mut new_applies = Vec::new();
     for command in &decision.commands {
         let Command::Assign { member, spec } = command else { continue };
         let is_apply_or_observe = matches!(spec.intent, Intent::Apply | Intent::Observe);
@@ -232,7 +257,7 @@ pub fn lint_assignments(decision: &Decision, inputs: &Inputs) -> Vec<String> {
             format!("{member} is assigned {}, but its wave has not started", spec.intent.as_str())
         });
         if spec.intent == Intent::Apply && !is_reissue {
-            runs_with_new_apply.insert(spec.rollout.run);
+            new_applies.push((spec.rollout.run, member));
         }
         require(
             !is_apply_or_observe || is_reissue || is_claimed(decision, inputs, member, spec),
@@ -242,13 +267,15 @@ pub fn lint_assignments(decision: &Decision, inputs: &Inputs) -> Vec<String> {
     }
     // Each run's limits apply only to its own assignments. A catch-up continues regardless of the members of the failed
     // run.
-    let inputs = inputs.not_before(state.header.decided_at);
-    for campaign in [Some(latest), catch_up]
-        .into_iter()
-        .flatten()
-        .filter(|campaign| runs_with_new_apply.contains(&campaign.run.number))
-    {
-        lint_limits(&Tally::of(campaign, &state.members, &inputs), &campaign.run, &mut violations);
+    let inputs = state.effective_inputs(inputs);
+    for campaign in [Some(latest), catch_up].into_iter().flatten() {
+        let run = &campaign.run;
+        let members = new_applies.iter().filter(|(number, _)| *number == run.number);
+        let stages: BTreeSet<usize> =
+            members.map(|(_, name)| inputs.stage_of(run, name, state.members.get(*name))).collect();
+        for stage in stages {
+            lint_limits(&Tally::of(campaign, &state.members, &inputs), run, stage, &mut violations);
+        }
     }
     violations
 }
@@ -278,17 +305,22 @@ fn objects_of(state: &RolloutState, spec: &RolloutAssignmentSpec) -> Vec<Target>
     runs.filter(|run| run.number == spec.rollout.run).flat_map(|run| targets_of(&run.payload)).collect()
 }
 
-/// Checks the limits that must hold whenever a member is assigned `Apply`.
-fn lint_limits(tally: &Tally, run: &Run, violations: &mut Vec<String>) {
-    require(tally.updating <= run.limits.concurrency, violations, || {
-        format!("{} members updating, {} allowed", tally.updating, run.limits.concurrency)
+/// Checks the limits that must hold whenever a member of the stage `index` is assigned `Apply`.
+fn lint_limits(tally: &Tally, run: &Run, index: usize, violations: &mut Vec<String>) {
+    let (stage, counts) = (run.stage_at(index), tally.stage(index));
+    let is_reached = stage.has_succeeded() || (run.is_progressing() && index == run.stage_index);
+    require(is_reached || run.restoring, violations, || {
+        format!("stage {} is updated before it is reached", stage.name)
     });
-    let possibly_failed = run.failures + tally.updating + tally.unreachable_updating;
+    require(counts.updating <= stage.concurrency_limit || run.restoring, violations, || {
+        format!("{} members updating, {} allowed", counts.updating, stage.concurrency_limit)
+    });
+    let possibly_failed = stage.failures + counts.updating + counts.unreachable_updating;
     let is_strict = run.strategy.failure_rules.tolerance == FailureTolerance::Strict;
-    require(!is_strict || possibly_failed <= run.limits.failures + 1, violations, || {
+    require(!is_strict || possibly_failed <= stage.failure_limit + 1, violations, || {
         format!(
             "{possibly_failed} members may have failed, {} allowed, and the tolerance is Strict",
-            run.limits.failures
+            stage.failure_limit
         )
     });
     let unreachable = tally.count(MemberCategory::UnreachableAssigned);
@@ -372,8 +404,8 @@ fn lint_header(state: &RolloutState, may_be_gone: bool, violations: &mut Vec<Str
 /// by its hash.
 fn lint_history(state: &RolloutState, violations: &mut Vec<String>) {
     let History { runs, payloads } = &state.history;
-    // The latest run and the last accepted run are retained in addition to the limit.
-    require(runs.len() <= MAX_PAST_RUNS + 2, violations, || format!("the history has too many runs: {}", runs.len()));
+    // The latest run and the last two accepted runs are retained in addition to the limit.
+    require(runs.len() <= MAX_PAST_RUNS + 3, violations, || format!("the history has too many runs: {}", runs.len()));
     require(runs.is_sorted_by(|entry, next| entry.number < next.number), violations, || {
         "the history's runs are out of order".to_owned()
     });

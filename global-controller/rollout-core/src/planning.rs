@@ -4,5 +4,8 @@
 pub(crate) mod approvals;
 pub(crate) mod catch_up;
 pub(crate) mod claims;
+pub(crate) mod dependencies;
+mod queue;
 pub(crate) mod selection;
+pub(crate) mod stages;
 pub(crate) mod waves;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::{
-    Content, FieldValue, FieldsPayload, GateMode, Manifests, ObjectRef, Override, PlanResponse, PlannedContent,
-    PlannedGate, PlannedMetric, PlannedObject, PlannedStep, WaitingOnStatus,
+    Content, FieldValue, FieldsPayload, GateMode, IMPLICIT_STAGE, Manifests, ObjectRef, Override, PlanResponse,
+    PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, WaitingOnStatus,
 };
 
 use crate::analysis::{NO_REQUESTS_MESSAGE, missing_source};
@@ -16,9 +16,11 @@ use crate::common::format;
 use crate::decide::{new_run, would_restore};
 use crate::model::manifests::patch_for;
 use crate::planning::approvals::order_canaries_first;
-use crate::planning::waves::{current_weight, raise_limits, wave_end};
+use crate::planning::dependencies::prerequisites;
+use crate::planning::waves::{current_weight, step_size};
 use crate::{
-    DesiredState, Inputs, Metric, Payload, Rollout, RolloutState, Rule, Run, WaitingOn, select_members, waiting_on,
+    Campaign, DesiredState, Inputs, Map, Metric, Payload, Prerequisites, Rollout, RolloutState, Rule, Run, WaitingOn,
+    select_members, waiting_on,
 };
 
 pub use backtest::{BacktestOutcome, GateBacktest};
@@ -33,7 +35,7 @@ const REVERT_NOTE: &str = "this is the accepted revision: clusters that a later 
 /// Returns the plan that a rollout would follow if it started now. Only the parts of `state` that outlive a run are
 /// used.
 pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> PlanResponse {
-    let members = order_canaries_first(state, rollout, select_members(rollout, &inputs.members).members);
+    let members = order_canaries_first(state, rollout, select_members(rollout, &inputs.members).members, inputs);
     let mut plan = PlanResponse {
         name: rollout.name.clone(),
         revision: rollout.payload.as_ref().map(|payload| payload.revision.clone()),
@@ -50,9 +52,19 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     }
     let waves = plan_waves(rollout, payload, &members, inputs);
     for wave in &waves {
-        let step = wave.planned_step(&members, inputs);
+        let step = wave.planned_step(inputs);
         plan.min_duration_seconds += i64::from(step.pause_seconds) + i64::from(step.soak_seconds);
         plan.steps.push(step);
+    }
+    if let Some(run) = waves.first().map(|wave| &wave.run) {
+        describe_stages(run, &members, inputs, &mut plan);
+    }
+    if let Some(run) = state.run_ahead_of_queue(&with_rollout(inputs, rollout)) {
+        plan.notes.push(format!("the revision is queued until run {} ends (onNewRevision: Queue)", run.number));
+    }
+    if rollout.window_seconds > 0 {
+        let window = format::duration(rollout.window_seconds.into());
+        plan.notes.push(format!("the analysis continues for {window} after the run succeeds (rollback.window)"));
     }
     plan.notes.extend(plan_notes(rollout, &members, &waves, inputs));
     plan.notes.extend(unmatched_overrides(payload, &members, inputs));
@@ -71,7 +83,7 @@ pub fn gate_backtests(
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return Vec::new() };
     let waves = plan_waves(rollout, payload, &members, inputs);
     let for_wave = |wave: &Wave| {
-        let backtest = wave.backtest(&members, max_members, inputs)?;
+        let backtest = wave.backtest(max_members, inputs)?;
         Some((wave.run.step_number(), backtest.limit_measurements(max_measurements)))
     };
     waves.iter().filter_map(for_wave).collect()
@@ -81,25 +93,66 @@ pub fn gate_backtests(
 struct Wave {
     /// The run at this step. If the step has both a pause and the soak, the run is at the longer of the two.
     run: Run,
-    /// The number of members updated before the step. `end` is the number after it.
+    /// The members of the stage, in update order.
+    members: Arc<[String]>,
+    /// The number of those members that are updated before the step. `end` is the number after it.
     start: usize,
     end: usize,
 }
 
 fn plan_waves(rollout: &Rollout, payload: &Payload, members: &[String], inputs: &Inputs) -> Vec<Wave> {
-    let mut run = new_run(RUN, rollout, payload, &inputs.gates, inputs.now);
-    let mut start = 0;
-    let steps = run.strategy.step_count();
-    let build_wave = |step: usize| {
-        run.step = step;
-        if step + 1 == steps && rollout.soak_seconds > run.pause_seconds() {
-            run.step = rollout.steps.len();
+    let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
+    let (records, mut waves) = (Map::new(), Vec::new());
+    campaign.count_stages(&records, inputs);
+    for (index, stage) in rollout.pipeline.stages.iter().enumerate() {
+        campaign.run.enter_stage(index);
+        // The plan is ordered by stage.
+        let members: Arc<[String]> =
+            campaign.unstarted_members().iter().take(campaign.run.stage().members).cloned().collect();
+        let steps = stage.steps.len() + usize::from(campaign.run.strategy.has_implicit_step());
+        for step in (0..steps).filter(|_| !members.is_empty()) {
+            campaign.run.step = step;
+            if step + 1 == steps && stage.soak_seconds > campaign.run.pause_seconds() {
+                campaign.run.step = stage.steps.len();
+            }
+            let start = campaign.run.stage().started;
+            let end = start + campaign.grow_stage(step_size(&campaign.run), &records, inputs);
+            waves.push(Wave { run: campaign.run.clone(), members: Arc::clone(&members), start, end });
         }
-        let end = wave_end(current_weight(&run), members.len(), start).max(1);
-        raise_limits(&mut run, end);
-        Wave { run: run.clone(), start: std::mem::replace(&mut start, end), end }
-    };
-    (0..steps).map(build_wave).collect()
+    }
+    waves
+}
+
+/// Adds what a user may not expect of the stages: empty ones, unmatched members, and names that have no effect.
+fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
+    if let Some(stage) = run.empty_stage().filter(|_| plan.waiting_on.is_none()) {
+        plan.waiting_on = Some(WaitingOn::StageEmpty { stage: stage.name.clone() }.status(&plan.name, inputs));
+    }
+    for (index, stage) in run.pipeline.stages.iter().enumerate() {
+        let name = &stage.name;
+        let own: Vec<&String> = members.iter().filter(|member| inputs.stage_of(run, member, None) == index).collect();
+        match (name == IMPLICIT_STAGE, own.is_empty()) {
+            (true, false) => plan.notes.push(format!(
+                "no stage matches {}, so the implicit last stage {name} follows, without steps, soak or approval",
+                format::named_clusters(&own)
+            )),
+            (false, true) if stage.optional => {
+                plan.notes.push(format!("optional stage {name} has no clusters and is skipped"))
+            }
+            _ => {}
+        }
+        let ignored: Vec<&String> = stage.targets.keys().filter(|target| !own.contains(target)).collect();
+        if !ignored.is_empty() {
+            let names = format::named_clusters(&ignored);
+            plan.warnings.push(format!(
+                "stage {name} lists {names}, which the rollout does not select or an earlier stage matches"
+            ));
+        }
+    }
+}
+
+fn with_rollout(inputs: &Inputs, rollout: &Arc<Rollout>) -> Inputs {
+    Inputs { desired: DesiredState::Present { rollout: Arc::clone(rollout) }, ..inputs.clone() }
 }
 
 /// Groups the members by the content they receive. The group without overrides comes first, even if it is empty.
@@ -174,40 +227,44 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
     let mut empty_state = RolloutState::new(&rollout.name, &rollout.uid);
     empty_state.header.quarantine.clone_from(&state.header.quarantine);
     empty_state.header.runs_started = state.header.runs_started;
-    let desired = DesiredState::Present { rollout: Arc::clone(rollout) };
-    let waiting = waiting_on(&empty_state, &Inputs { desired, ..inputs.clone() });
+    empty_state.header.accepted_revision.clone_from(&state.header.accepted_revision);
+    // A plan shows what remains after the wait for dependencies that are applied at the same time.
+    empty_state.header.prerequisites =
+        prerequisites(state, rollout, inputs).map(|recorded| Prerequisites { not_before: 0, ..recorded });
+    let waiting = waiting_on(&empty_state, &with_rollout(inputs, rollout));
     waiting.filter(|waiting| *waiting != WaitingOn::Decision).map(|waiting| waiting.status(&state.header.name, inputs))
 }
 
 impl Wave {
-    fn backtest(&self, members: &[String], max_members: usize, inputs: &Inputs) -> Option<GateBacktest> {
-        GateBacktest::of(&self.run, (members, self.end), max_members, inputs)
+    fn backtest(&self, max_members: usize, inputs: &Inputs) -> Option<GateBacktest> {
+        GateBacktest::of(&self.run, (&self.members, self.end), max_members, inputs)
     }
 
-    fn planned_step(&self, members: &[String], inputs: &Inputs) -> PlannedStep {
-        let Self { run, start, end } = self;
+    fn planned_step(&self, inputs: &Inputs) -> PlannedStep {
+        let Self { run, members, start, end } = self;
         let number = run.step_number();
-        let explicit_step = run.strategy.steps.get(number - 1);
+        let explicit_step = run.strategy.steps.get(number - usize::from(!run.strategy.has_approval_before()));
         PlannedStep {
+            stage: run.stage_name().to_owned(),
             number,
             weight: current_weight(run).percent(),
             members: *end,
             adds: members.get(*start..*end).unwrap_or_default().to_vec(),
-            max_concurrency: run.limits.concurrency,
-            max_failures: run.limits.failures,
+            max_concurrency: run.stage().concurrency_limit,
+            max_failures: run.stage().failure_limit,
             max_unreachable: run.limits.unreachable,
             pause_seconds: explicit_step.map_or(0, |step| step.pause_seconds),
             approval: explicit_step.and_then(|step| step.approval),
             soak_seconds: if number == run.strategy.step_count() { run.strategy.soak_seconds } else { 0 },
-            gate: self.planned_gate(members, inputs),
+            gate: self.planned_gate(inputs),
         }
     }
 
-    fn planned_gate(&self, members: &[String], inputs: &Inputs) -> Option<PlannedGate> {
+    fn planned_gate(&self, inputs: &Inputs) -> Option<PlannedGate> {
         let gate = self.run.gating.gate.as_ref().filter(|_| self.run.pause_seconds() > 0)?;
-        let backtest = self.backtest(members, 1, inputs);
+        let backtest = self.backtest(1, inputs);
         let requests = backtest.as_ref().map(|backtest| backtest.first_requests(inputs.now)).unwrap_or_default();
-        let has_control_group = self.end < members.len();
+        let has_control_group = self.end < self.members.len();
         let series_count = |metric: &Metric| match metric.rule {
             Rule::Drop { .. } => usize::from(has_control_group),
             _ if gate.is_per_member(metric) => self.end,
@@ -260,17 +317,18 @@ fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &In
             "the rollout is paused: it plans and observes, but updates no cluster until it is resumed".to_owned(),
         );
     }
-    for wave in waves {
-        let (number, steps) = (wave.run.step_number(), waves.len());
+    for wave in waves.iter().filter(|wave| wave.end > 0) {
+        let (number, steps) = (wave.run.step_number(), wave.run.strategy.step_count());
+        let stage = format::in_stage(wave.run.stage_name());
         let label = if number == steps { "soak" } else { "pause" };
         if wave.run.pause_seconds() == 0 {
-            notes.push(format!("step {number} has no {label}: it checks only health, not metrics"));
+            notes.push(format!("step {number}{stage} has no {label}: it checks only health, not metrics"));
         }
         if wave.start == wave.end {
-            notes.push(format!("step {number} adds no clusters"));
+            notes.push(format!("step {number}{stage} adds no clusters"));
         }
     }
-    if waves.first().is_some_and(|first| first.end == members.len()) {
+    if waves.iter().find(|wave| wave.end > 0).is_some_and(|first| first.end == members.len()) {
         notes.push("the first step updates all clusters at once, so there is no canary".to_owned());
     }
     let has_gate = waves.iter().any(|wave| wave.run.gating.gate.is_some());

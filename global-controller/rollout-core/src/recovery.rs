@@ -15,16 +15,16 @@ use std::collections::BTreeSet;
 
 use crds::{
     AssignedFields, ClusterScopeRolloutStatus, Content, FieldsPayload, Intent, Location, Manifest, Manifests, Phase,
-    Revision, RollbackScope, RolloutAssignment, WorkloadPayload, millis_from_time,
+    Revision, RollbackScope, RolloutAssignment, StagePhase, StageStatus, WorkloadPayload, millis_from_time,
 };
 
 use crate::model::state;
 use crate::planning::approvals::Position;
 use crate::planning::catch_up::catch_up_after_failure;
-use crate::planning::waves::{current_weight, raise_limits, wave_end};
+use crate::planning::waves::step_size;
 use crate::{
-    Campaign, Header, Hold, Inputs, MemberPhase, MemberRecord, Payload, Recovery, Rollout, RolloutState, Run, RunPhase,
-    Step, Strategy, Weight, select_members,
+    Campaign, Header, Hold, Inputs, LastSuccess, MemberPhase, MemberRecord, Payload, Recovery, Rollout, RolloutState,
+    Run, RunPhase, StageProgress, Step, Strategy, Weight, select_members,
 };
 
 pub(crate) use member::{AdoptedMember, adopt_member};
@@ -88,8 +88,13 @@ pub(crate) fn adopt_state(state: &RolloutState, recovery: &Recovery, inputs: &In
         if let Some(latest) = next.latest.as_mut() {
             recover_revert(&next.header, &mut latest.run, &recovery.status);
             record_outcome(&mut next.header, &latest.run);
-            latest.wave_end = started_count(latest);
-            resolve_limits(&mut latest.run, latest.wave_end);
+            recover_last_success(&mut next.header, &latest.run, &recovery.status);
+            latest.count_stages(&next.members, inputs);
+            if latest.run.is_progressing() && !latest.run.restoring {
+                latest.grow_stage(step_size(&latest.run), &next.members, inputs);
+            }
+        } else {
+            next.header.last_success = None;
         }
     }
     if let Some(accepted) = next.header.accepted_revision.clone()
@@ -109,9 +114,22 @@ pub(crate) fn adopt_state(state: &RolloutState, recovery: &Recovery, inputs: &In
 /// The status is never behind the store it was computed from, so its accepted revision is correct unless the store has
 /// started a later run. A revision that either source quarantines stays quarantined.
 fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
-    if status.run >= header.runs_started {
-        header.settled_run = header.settled_run.max(status.settled_run).min(status.run);
-        header.accepted_revision = status.accepted_revision.clone().or(header.accepted_revision.take());
+    // The store may have started a rollback after success that the status does not show yet.
+    let is_outdated = status
+        .rollback
+        .as_ref()
+        .is_some_and(|rollback| status.run == header.runs_started && header.quarantine.contains(&rollback.revision));
+    if status.run >= header.runs_started && !is_outdated {
+        // A rollback after success takes back the accepted revision and the settled run.
+        let is_quarantined = |revision: &Revision| status.quarantined_revisions.contains(revision);
+        let stored = header.accepted_revision.take();
+        let settled_run = if stored.as_ref().is_some_and(is_quarantined) { 0 } else { header.settled_run };
+        header.settled_run = settled_run.max(status.settled_run).min(status.run);
+        header.accepted_revision =
+            status.accepted_revision.clone().or(stored.clone().filter(|stored| !is_quarantined(stored)));
+        if header.accepted_revision != stored {
+            header.accepted_stages.clear();
+        }
     }
     for revision in &status.quarantined_revisions {
         if !header.quarantine.contains(revision) {
@@ -130,6 +148,7 @@ fn recover_revert(header: &Header, run: &mut Run, status: &ClusterScopeRolloutSt
     run.failure.reverted = run.phase == RunPhase::RollingBack && !header.quarantine.contains(&run.revision);
     let is_last_wave = status.run == run.number
         && status.weight == i32::from(Weight::FULL.percent())
+        && status.stage.is_empty()
         && status.pending_approvals.is_empty();
     if run.is_progressing() && is_last_wave && header.accepted_revision.as_ref() == Some(&run.revision) {
         (run.restoring, run.step) = (true, run.strategy.steps.len());
@@ -150,23 +169,35 @@ fn phase_is_terminal(status: &ClusterScopeRolloutStatus) -> bool {
     matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed))
 }
 
-/// Returns the number of members in started waves: those the current step covers or those with an assignment, whichever
-/// is more.
-fn started_count(latest: &Campaign) -> usize {
-    if latest.run.is_progressing() && !latest.run.restoring {
-        wave_end(current_weight(&latest.run), latest.members.len(), latest.wave_end)
-    } else {
-        latest.wave_end
+/// Restores the possibility of a rollback after success. It needs the previous states, which the assignments of a later
+/// run no longer have.
+fn recover_last_success(header: &mut Header, run: &Run, status: &ClusterScopeRolloutStatus) {
+    let rollback = status.rollback.as_ref().filter(|_| run.phase == RunPhase::Succeeded);
+    header.last_success = rollback.map(|rollback| LastSuccess {
+        previous_revision: rollback.previous_revision.clone(),
+        previous_settled_run: run.number - 1,
+        ..LastSuccess::default()
+    });
+    if run.phase == RunPhase::Succeeded {
+        header.accepted_stages = run.succeeded_stages();
     }
 }
 
-/// Resolves the limits of an adopted run. If the run has finished, any member may have been left behind, because that
-/// information was lost.
-fn resolve_limits(run: &mut Run, wave_end: usize) {
-    raise_limits(run, wave_end);
-    if run.is_finished() {
-        run.caught_up = run.caught_up.max(wave_end);
-    }
+/// Returns the stages in the status, and the index of the current one.
+fn recover_stages(status: &ClusterScopeRolloutStatus) -> (Vec<StageProgress>, usize) {
+    let canary = StageStatus { phase: StagePhase::Progressing, failed: status.counts.failed, ..StageStatus::default() };
+    let listed = if status.stages.is_empty() { std::slice::from_ref(&canary) } else { &status.stages };
+    let recover = |stage: &StageStatus| StageProgress {
+        phase: if stage.phase == StagePhase::Failed { StagePhase::Progressing } else { stage.phase },
+        failures: usize::try_from(stage.failed).unwrap_or(0),
+        approvals: stage.pending_approvals.iter().copied().filter_map(parse_weight).collect(),
+        ..StageProgress::new(stage.name.clone())
+    };
+    (listed.iter().map(recover).collect(), listed.iter().position(|stage| stage.name == status.stage).unwrap_or(0))
+}
+
+fn parse_weight(percent: i32) -> Option<Weight> {
+    Weight::try_from(i64::from(percent)).ok()
 }
 
 /// The recovery sources other than the stored records.
@@ -192,12 +223,12 @@ impl RecoverySources<'_> {
                 if number > stored_run_number && (number > status.run || status_revision.is_none()) =>
             {
                 let phase = self.recover_phase(&revision, &state.header, None);
-                Some((number, self.recover_run((number, &revision), phase, 0, state.run())))
+                Some((number, self.recover_run((number, &revision), phase, state.run())))
             }
             (_, Some(revision)) if status.run > 0 && status.run >= stored_run_number => {
                 let phase = self.recover_phase(revision, &state.header, status.phase);
-                let step = usize::try_from(status.step - 1).unwrap_or(0);
-                Some((status.run, self.recover_run((status.run, revision), phase, step, state.run())))
+
+                Some((status.run, self.recover_run((status.run, revision), phase, state.run())))
             }
             // Only the run number is known. The store must not fall behind it.
             (_, None) if status.run > stored_run_number => Some((status.run, None)),
@@ -224,45 +255,56 @@ impl RecoverySources<'_> {
         }
     }
 
-    fn recover_run(
-        &self,
-        (number, revision): (i64, &Revision),
-        phase: RunPhase,
-        step: usize,
-        stored: Option<&Run>,
-    ) -> Option<Run> {
+    fn recover_run(&self, (number, revision): (i64, &Revision), phase: RunPhase, stored: Option<&Run>) -> Option<Run> {
         let content = self.recover_payload(revision, stored)?;
         let (rollout, status) = (self.rollout, &self.recovery.status);
         let status_matches = status.run == number;
         let strategy = rollout.map(Strategy::of).unwrap_or_default();
-        let step = if phase == RunPhase::Succeeded { strategy.steps.len() } else { step.min(strategy.steps.len()) };
         let time =
             |time: &Option<_>| time.as_ref().filter(|_| status_matches).map_or(self.inputs.now, millis_from_time);
         let new = Run::new(number, Payload { revision: revision.clone(), content }, time(&status.started_at));
-        let mut run = Run {
-            step,
-            phase,
-            strategy,
-            failures: if status_matches { usize::try_from(status.counts.failed).unwrap_or(0) } else { 0 },
-            changed_members: true,
-            ..new
-        };
+        let mut run =
+            Run { strategy, changed_members: true, has_assigned: status_matches && status.counts.assigned > 0, ..new };
+        if status_matches {
+            (run.stages, run.stage_index) = recover_stages(status);
+            run.expedited_by.clone_from(&status.expedited_by);
+            // The status of a canary lists its approvals only here, and the spec may have stages by now.
+            run.stages.iter_mut().skip(run.stage_index).take(1).for_each(|stage| {
+                stage.add_approvals(status.pending_approvals.iter().copied().filter_map(parse_weight))
+            });
+        }
+        if let Some(rollout) = rollout {
+            run.set_pipeline(&rollout.pipeline, |_| false);
+        } else if run.stages.is_empty() {
+            run.stages.push(StageProgress::new(String::new()));
+        }
+        let position = Some(status).filter(|status| {
+            status_matches && (status.stage == run.stage().name || status.stage.is_empty() && !status.stages.is_empty())
+        });
+        let stage_phase = run.stage().phase;
+        run.enter_stage(run.stage_index);
+        let first_number = usize::from(!run.strategy.has_approval_before());
+        let step =
+            position.and_then(|status| usize::try_from(status.step).ok()).unwrap_or(0).saturating_sub(first_number);
+        run.step = if phase == RunPhase::Succeeded { usize::MAX } else { step }.min(run.strategy.steps.len());
+        (run.phase, run.gating.gate) = (phase, None);
+        if let Some(stage) = run.stages.get_mut(run.stage_index) {
+            stage.phase = stage_phase;
+        }
         run.finished_at = run.is_finished().then(|| time(&status.finished_at));
         if run.is_progressing() {
-            self.recover_position(&mut run);
+            Self::recover_position(&mut run, position);
         }
         Some(run)
     }
 
     /// Moves a progressing run to the weight in the status, and restores its pending approvals. The step number alone
     /// is not enough, because the steps may have changed since the status was written.
-    fn recover_position(&self, run: &mut Run) {
-        let status = Some(&self.recovery.status).filter(|status| status.run == run.number);
-        let parse = |percent: &i32| Weight::try_from(i64::from(*percent)).ok();
+    fn recover_position(run: &mut Run, status: Option<&ClusterScopeRolloutStatus>) {
         let first_weight = run.strategy.steps.first().map_or(Weight::MIN, |step| step.weight);
-        let weight = status.and_then(|status| parse(&status.weight)).unwrap_or(first_weight);
+        let weight = status.and_then(|status| parse_weight(status.weight)).unwrap_or(first_weight);
         let pending_approvals: Vec<Weight> =
-            status.iter().flat_map(|status| &status.pending_approvals).filter_map(parse).collect();
+            status.iter().flat_map(|status| &status.pending_approvals).copied().filter_map(parse_weight).collect();
         if run.is_past_steps() && weight == Weight::FULL && pending_approvals.is_empty() {
             return;
         }
@@ -378,7 +420,6 @@ pub(crate) fn mark_started(state: &mut RolloutState, name: &str) {
     let member = members.remove(position);
     members.insert(latest.wave_end, member);
     latest.wave_end += 1;
-    resolve_limits(&mut latest.run, latest.wave_end);
 }
 
 /// Adds a member to the started waves of the catch-up, if its assignment is from the run that was accepted before the
@@ -411,17 +452,24 @@ pub(crate) fn add_to_catch_up(
         return;
     }
     catch_up.mark_started(name);
-    let has_failed = |name: &&String| state.members.get(*name).is_some_and(|record| record.failed_in == number);
-    catch_up.run.failures = catch_up.run.failures.max(catch_up.members.iter().filter(has_failed).count());
     state.catch_up = Some(catch_up);
 }
 
-/// Raises the run's failure count to the number of failures in the member records, which may exceed the count in the
-/// status.
-pub(crate) fn update_failure_count(state: &mut RolloutState) {
-    if let Some(latest) = state.latest.as_mut() {
+/// Recounts the members and failures of both campaigns. The records may show more failures than the status did. Any
+/// member of a stage that has succeeded may have been left behind, because that information was lost.
+pub(crate) fn update_counts(state: &mut RolloutState, inputs: &Inputs) {
+    let records = &state.members;
+    if let Some(latest) = &mut state.latest {
         let number = latest.run.number;
-        let failed = state.members.values().filter(|record| record.failed_in == number).count();
-        latest.run.failures = latest.run.failures.max(failed);
+        latest.count_stages(records, inputs);
+        latest.count_failures(records.iter().filter(|(_, record)| record.failed_in == number), inputs);
+        let in_progress = if latest.run.is_finished() { 0 } else { latest.run.stage().started };
+        latest.run.caught_up = latest.run.caught_up.max(latest.wave_end - in_progress);
+    }
+    if let Some(catch_up) = &mut state.catch_up {
+        let members = catch_up.members.iter().filter_map(|name| records.get_key_value(name));
+        let failed: Vec<_> = members.filter(|(_, record)| record.failed_in == catch_up.run.number).collect();
+        catch_up.count_stages(records, inputs);
+        catch_up.count_failures(failed.into_iter(), inputs);
     }
 }

@@ -9,12 +9,15 @@ pub(crate) mod waiting;
 use std::collections::BTreeSet;
 
 use crds::{
-    ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, Phase, Verdict, micro_time_from_millis, time_from_millis,
+    ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, Revision, RollbackStatus,
+    StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
 };
 
 use crate::analysis::warnings::gate_warnings;
-use crate::analysis::{ActiveGate, GateEvaluation, NO_REQUESTS_MESSAGE};
+use crate::analysis::window::window_result;
+use crate::analysis::{GateEvaluation, NO_REQUESTS_MESSAGE};
 use crate::common::format;
+use crate::model::campaign::CampaignKind;
 use crate::planning::waves::current_weight;
 use crate::progress::reports::member_problem;
 use crate::progress::rollback::members_without_known_good;
@@ -22,7 +25,7 @@ use crate::status::view::RolloutView;
 use crate::status::waiting::{catch_up_hold, select};
 use crate::{
     Campaign, DesiredState, FailureCause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run,
-    RunPhase, WaitingOn, select_members,
+    RunPhase, StageProgress, WaitingOn, select_members,
 };
 
 /// The status and conditions to publish to the hub.
@@ -49,7 +52,7 @@ pub struct ConditionSummary {
 
 /// Builds the status and conditions from a rollout's state and inputs.
 pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
-    let inputs = inputs.not_before(state.header.decided_at);
+    let inputs = state.effective_inputs(inputs);
     let rollout_view = RolloutView::new(state, &inputs);
     let waiting = select::select_reason(&rollout_view);
     let catch_up_hold = catch_up_hold(&rollout_view, waiting.as_ref());
@@ -114,6 +117,14 @@ impl StatusView<'_> {
             conditions: Vec::new(),
             phase: Some(self.phase()),
             run: run.map_or(0, |run| run.number),
+            stage: run
+                .filter(|run| run.stage().members > 0 || !run.is_finished())
+                .map_or("", Run::stage_name)
+                .to_owned(),
+            stages: run.map(|run| self.stages(run)).unwrap_or_default(),
+            queued_revision: self.queued_revision().cloned(),
+            expedited_by: run.and_then(|run| run.expedited_by.clone()),
+            rollback: self.rollback_status(),
             step: format::status_count(step),
             approval: run.and_then(|run| run.strategy.steps.get(run.step)?.approval),
             pending_approvals: run
@@ -135,6 +146,40 @@ impl StatusView<'_> {
             finished_at: run.and_then(|run| run.finished_at).map(time_from_millis),
             clusters: clusters::clusters_needing_attention(self),
         }
+    }
+
+    fn queued_revision(&self) -> Option<&Revision> {
+        self.inputs().desired.rollout()?.queued.as_ref()
+    }
+
+    fn stages(&self, run: &Run) -> Vec<StageStatus> {
+        let tally = self.rollout_view.tally(CampaignKind::Latest);
+        let to_status = |(index, stage): (usize, &StageProgress)| StageStatus {
+            name: stage.name.clone(),
+            phase: match stage.phase {
+                StagePhase::Progressing if run.is_failed_or_aborted() => StagePhase::Failed,
+                StagePhase::Succeeded if run.is_restoring() => StagePhase::Progressing,
+                phase => phase,
+            },
+            total: format::status_count(stage.members),
+            healthy: format::status_count(tally.map_or(0, |tally| tally.stage(index).healthy)),
+            failed: format::status_count(stage.failures),
+            pending_approvals: run.pending_approvals_of(index).iter().map(|weight| weight.percent().into()).collect(),
+        };
+        let is_listed = |stage: &StageStatus| match stage.name.as_str() {
+            "" => run.stages.len() > 1,
+            name => name != IMPLICIT_STAGE || stage.total > 0 || !stage.pending_approvals.is_empty(),
+        };
+        run.stages.iter().enumerate().map(to_status).filter(is_listed).collect()
+    }
+
+    fn rollback_status(&self) -> Option<RollbackStatus> {
+        let run = self.state().successful_run()?;
+        Some(RollbackStatus {
+            revision: run.revision.clone(),
+            previous_revision: self.state().header.last_success.as_ref()?.previous_revision.clone(),
+            window_ends_at: run.gating.window_ends_at.map(time_from_millis),
+        })
     }
 
     fn phase(&self) -> Phase {
@@ -204,7 +249,7 @@ impl StatusView<'_> {
         let rolling_back = rolling_back + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
         let deferred_assigned = deferred.iter().filter(|name| state.phase_of(name).is_assigned()).count();
-        let failures = state.run().map_or(0, |run| run.failures);
+        let failures = state.run().map_or(0, Run::failures);
         // Such a member was healthy on a cluster that its name no longer leads to.
         let is_displaced = |name: &&String| {
             inputs.mismatch(name).is_some() && matches!(state.phase_of(name), MemberPhase::Healthy { .. })
@@ -255,10 +300,13 @@ impl StatusView<'_> {
     fn gate_status(&self) -> Option<GateStatus> {
         let (state, inputs) = (self.state(), self.inputs());
         let rollout = inputs.desired.rollout()?;
-        let background = state.run().is_some_and(|run| ActiveGate::in_background(run).is_some());
-        let has_gate =
-            background || rollout.soak_seconds > 0 || rollout.steps.iter().any(|step| step.pause_seconds > 0);
-        if inputs.gates.sources.is_empty() && state.run().is_none_or(|run| run.gating.gate.is_none()) {
+        let window = window_result(state, inputs).filter(|_| state.run().is_some_and(Run::is_finished));
+        let background = state.run().is_some_and(|run| !run.background_gates().is_empty());
+        let has_gate = background || window.is_some() || rollout.pipeline.longest_pause() > 0;
+        if window.is_none()
+            && inputs.gates.sources.is_empty()
+            && state.run().is_none_or(|run| run.gating.gate.is_none())
+        {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
         let evaluation = GateEvaluation::of(state, inputs);
@@ -269,14 +317,14 @@ impl StatusView<'_> {
         };
         let (verdict, message, evidence) = match evaluation {
             Some(evaluation) => (evaluation.verdict, evaluation.text, evaluation.evidence),
-            None => match self.last_gate_result() {
+            None => match window.or_else(|| self.last_gate_result()) {
                 Some(last) => last,
                 // No more measurements will be taken.
                 None if state.run().is_some_and(Run::is_finished) => return None,
                 None => (None, schedule_message.to_owned(), QueryEvidence::default()),
             },
         };
-        has_gate.then(|| GateStatus {
+        (has_gate || verdict.is_some()).then(|| GateStatus {
             mode: None,
             verdict,
             message: format::truncate_middle(&format::capitalize(&message), 512),

@@ -6,6 +6,7 @@
 mod analysis;
 mod manifests;
 mod overrides;
+mod pipeline;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,19 +17,14 @@ use crds::{
     is_dns_label, millis_from_time, truncate_middle,
 };
 
-use crate::{
-    FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout, Step,
-    Weight,
-};
+use crate::{FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout};
 
-/// The maximum pause or soak: 30 days.
-const MAX_PAUSE_SECONDS: i64 = 2_592_000;
 /// The maximum progress deadline: one day.
 const MAX_DEADLINE_SECONDS: i64 = 86_400;
 /// The maximum number of named targets. Larger fleets select by label.
 const MAX_TARGETS: usize = 512;
-/// The maximum number of explicit steps.
-const MAX_STEPS: usize = 32;
+/// The maximum number of dependencies.
+const MAX_DEPENDENCIES: usize = 16;
 /// The maximum number of container images in one payload.
 const MAX_IMAGES: usize = 32;
 /// The maximum length of an image reference, in bytes.
@@ -50,9 +46,8 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     problems.check_dns_label("metadata.name", &name);
     let uid = object.metadata.uid.clone().unwrap_or_default();
     problems.require(!uid.is_empty(), "metadata.uid", "", "must be set by the API server");
-    check_targets(&spec.target_clusters, spec.cluster_selector.as_ref(), &mut problems);
-    let steps = check_steps(&spec.rollout_strategy.canary.steps, &mut problems);
-    let soak_seconds = check_soak(spec.rollout_strategy.canary.soak_seconds, &steps, &mut problems);
+    check_targets("spec", &spec.target_clusters, spec.cluster_selector.as_ref(), &mut problems);
+    let pipeline = pipeline::check_pipeline(spec, &mut problems).into();
     let strategy = &spec.rollout_strategy;
     check_concurrency("spec.rolloutStrategy.maxConcurrency", strategy.max_concurrency, &mut problems);
     check_concurrency("spec.rollback.maxConcurrency", spec.rollback.max_concurrency, &mut problems);
@@ -84,10 +79,9 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     let has_workload_and_manifests = spec.workload.is_some() && !spec.manifests.is_empty();
     problems.require(!has_workload_and_manifests, "spec.manifests", "and spec.workload", "are mutually exclusive");
     overrides::check_overrides(spec, manifests_size, &mut problems);
-    let analysis = spec.analysis.as_ref().map(|analysis| analysis::check_analysis(analysis, &mut problems));
-    if let Some(analysis) = &analysis {
-        analysis::check_ranges(analysis, &steps, soak_seconds, &mut problems);
-    }
+    let window_seconds = problems.check_seconds("spec.rollback.window", spec.rollback.window.unwrap_or_default().0);
+    let depends_on: Vec<String> = spec.depends_on.iter().map(|dependency| dependency.name.clone()).collect();
+    problems.check_count("spec.dependsOn", depends_on.len(), 0..=MAX_DEPENDENCIES, "must list at most 16 rollouts");
     problems.into_result(Rollout {
         name,
         uid,
@@ -97,22 +91,22 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
         excluded_hooks: manifests::excluded_hooks(&spec.manifests),
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
-        order: strategy.order.clone(),
-        steps,
-        soak_seconds,
-        max_concurrency: strategy.max_concurrency,
+        pipeline,
+        on_new_revision: strategy.on_new_revision,
+        queued: None,
+        depends_on,
+        window_seconds,
         failures: FailureRules {
             progress_deadline_seconds: strategy.progress_deadline_seconds,
             unhealthy_grace_period_seconds: strategy.unhealthy_grace_period_seconds,
             min_ready_seconds: strategy.min_ready_seconds,
-            max_failures: strategy.max_failures,
+
             tolerance: strategy.failure_tolerance,
             max_unreachable: strategy.max_unreachable,
             mode: spec.rollback.mode,
             scope: spec.rollback.scope,
             rollback_concurrency: spec.rollback.max_concurrency,
         },
-        analysis,
         paused: spec.paused,
         on_drift: if spec.enforce { OnDrift::Repair } else { OnDrift::Report },
         on_conflict: if spec.force_conflicts { OnConflict::Force } else { OnConflict::Reject },
@@ -120,8 +114,8 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     })
 }
 
-fn check_targets(targets: &[String], selector: Option<&ClusterSelector>, problems: &mut Problems) {
-    let field = "spec.targetClusters";
+fn check_targets(parent: &str, targets: &[String], selector: Option<&ClusterSelector>, problems: &mut Problems) {
+    let field = &format!("{parent}.targetClusters");
     problems.require(
         !targets.is_empty() || selector.is_some(),
         field,
@@ -141,7 +135,7 @@ fn check_targets(targets: &[String], selector: Option<&ClusterSelector>, problem
         problems.require(seen.insert(target), &field, target, "must not be listed more than once");
     }
     if let Some(selector) = selector {
-        check_selector("spec.clusterSelector", selector, problems);
+        check_selector(&format!("{parent}.clusterSelector"), selector, problems);
     }
 }
 
@@ -163,41 +157,6 @@ fn check_selector(field: &str, selector: &ClusterSelector, problems: &mut Proble
             &requirement.values.join(","),
             "must be set for operators In and NotIn, and empty for Exists and DoesNotExist",
         );
-    }
-}
-
-fn check_steps(steps: &[crds::Step], problems: &mut Problems) -> Vec<Step> {
-    let field = "spec.rolloutStrategy.canary.steps";
-    problems.check_count(field, steps.len(), 1..=MAX_STEPS, "must have 1 to 32 steps");
-    let mut parsed = Vec::new();
-    let mut previous_weight = i32::MIN;
-    for (index, step) in steps.iter().enumerate() {
-        let weight_field = format!("{field}[{index}].setWeight");
-        let text = step.set_weight.to_string();
-        let weight = Weight::try_from(i64::from(step.set_weight));
-        problems.require(weight.is_ok(), &weight_field, &text, "must be 1 to 100");
-        problems.require(
-            step.set_weight >= previous_weight,
-            &weight_field,
-            &text,
-            "must not decrease from one step to the next",
-        );
-        previous_weight = step.set_weight;
-        let pause_seconds = problems.check_seconds(&format!("{field}[{index}].pause"), step.pause.unwrap_or(0));
-        parsed.extend(weight.ok().map(|weight| Step {
-            weight,
-            pause_seconds,
-            approval: step.approval,
-            retained: false,
-        }));
-    }
-    parsed
-}
-
-fn check_soak(soak: Option<i64>, steps: &[Step], problems: &mut Problems) -> u32 {
-    match soak {
-        Some(seconds) => problems.check_seconds("spec.rolloutStrategy.canary.soakSeconds", seconds),
-        None => steps.iter().map(|step| step.pause_seconds).max().unwrap_or(0),
     }
 }
 
@@ -303,7 +262,7 @@ impl Problems {
     }
 
     fn check_seconds(&mut self, field: &str, value: i64) -> u32 {
-        self.check_range(field, value, 0, MAX_PAUSE_SECONDS);
+        self.check_range(field, value, 0, crds::MAX_DURATION_SECONDS);
         // An out-of-range value was reported above, so the result is never used.
         u32::try_from(value).unwrap_or(0)
     }

@@ -1,57 +1,59 @@
 //! Background analysis (`analysis.background`), which runs from the first healthy updated member until the run ends,
-//! including during waves and between pauses.
+//! including during waves and between pauses. Each stage that has started is measured with its own gate. An expedited
+//! run and the rollback window use it regardless of `analysis.background`.
 //!
 //! It keeps its own counts for the whole run. During a pause, each measurement of the pause's gate also counts here, so
 //! that no query runs twice.
 
+use std::borrow::Cow;
+
 use super::ActiveGate;
-use super::verdict::GateEvaluation;
-use crate::{GateId, Inputs, Metric, Millis, RolloutState, Rule, Run};
+
+use crate::{Analysis, Gate, GateId, Metric, Rule, Run};
 
 impl<'a> ActiveGate<'a> {
-    /// Returns the background gate of a progressing run, or `None` if background analysis is disabled.
-    pub fn in_background(run: &'a Run) -> Option<Self> {
-        let gate = run.gating.gate.as_ref().filter(|gate| gate.schedule.background && run.is_progressing())?;
+    /// Returns the background analysis for one of [`Run::background_gates`].
+    pub fn in_background(run: &'a Run, (stage, gate): &'a (usize, Cow<'a, Gate>)) -> Self {
         let id = GateId { run: run.number, step: 0, started_at: run.gating.background_since };
-        Some(Self { run, gate, id, ends_at: None, background: true })
+        Self { run, gate, stage: *stage, id, ends_at: None, background: true }
     }
 
     /// Returns whether any gate is being measured.
     pub fn is_any_active(run: &Run) -> bool {
-        ActiveGate::of(run).is_some() || ActiveGate::in_background(run).is_some()
+        ActiveGate::of(run).is_some() || !run.background_gates().is_empty()
     }
 
     /// Returns whether this gate measures `metric`.
     ///
     /// With a control group, the success rate is measured only during pauses, because a failure without the comparison
-    /// could be a fleet-wide degradation.
+    /// could be a fleet-wide degradation. Without any pauses, it is measured as in the soak.
     pub(super) fn measures(&self, metric: &Metric) -> bool {
         match metric.rule {
             _ if !self.background => true,
             Rule::Values { .. } => true,
-            Rule::SuccessRate { .. } => !self.has_comparison(),
+            Rule::SuccessRate { .. } => !self.has_comparison() || self.run.has_only_background_analysis(),
             Rule::Drop { .. } => false,
         }
-    }
-
-    /// Returns the failed evaluation if a background series has exceeded its failure limit.
-    pub(super) fn background_failure(&self, state: &RolloutState, inputs: &Inputs) -> Option<GateEvaluation> {
-        let all_series = self.series(state, inputs);
-        let mut failed_series = all_series.iter().filter(|series| series.exceeds_failure_limit(self)).peekable();
-        let first = failed_series.peek()?;
-        let (text, evidence) = (first.describe_failure(self), first.query_evidence());
-        Some(GateEvaluation::failed(
-            text,
-            failed_series.filter_map(|series| series.key.member.clone()).collect(),
-            evidence,
-        ))
     }
 }
 
 impl Run {
-    /// Starts or restarts the background analysis, discarding its counts.
-    pub(crate) fn start_background(&mut self, now: Millis) {
-        let background = self.gating.gate.as_ref().is_some_and(|gate| gate.schedule.background);
-        self.gating.background_since = if background { now } else { 0 };
+    /// Returns the gates that are measured in the background, each with the index of its stage.
+    pub(crate) fn background_gates(&self) -> Vec<(usize, Cow<'_, Gate>)> {
+        self.started_gates(|analysis| {
+            self.has_only_background_analysis() || analysis.is_some_and(|analysis| analysis.schedule.background)
+        })
+    }
+
+    /// Returns the gates of the started stages whose analysis `is_wanted`, while the run can still fail.
+    pub(super) fn started_gates(&self, is_wanted: impl Fn(Option<&Analysis>) -> bool) -> Vec<(usize, Cow<'_, Gate>)> {
+        let can_fail = (self.is_progressing() && !self.restoring) || self.gating.window_ends_at.is_some();
+        let stages = self.stages.iter().enumerate().filter(|(_, stage)| can_fail && stage.started > 0);
+        let wanted = stages.filter(|(_, stage)| is_wanted(self.pipeline.analysis_of(&stage.name)));
+        wanted.filter_map(|(index, _)| Some((index, self.gate_of(index)?))).collect()
+    }
+
+    fn has_only_background_analysis(&self) -> bool {
+        self.expedited_by.is_some() || self.gating.window_ends_at.is_some()
     }
 }

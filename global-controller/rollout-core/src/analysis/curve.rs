@@ -27,12 +27,15 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
     let first = completed.first()?;
     let step = i64::try_from(first.request.step_number).unwrap_or(i64::MAX);
     let mut values: BTreeMap<&str, Vec<(String, f64, Verdict)>> = BTreeMap::new();
-    let mut round = MeasurementRound { at: first.request.at, step, metrics: BTreeMap::new() };
+    let mut round =
+        MeasurementRound { at: first.request.at, stage: first.request.stage.clone(), step, metrics: BTreeMap::new() };
     for item in completed {
         // A preflight says nothing about the revision.
         let Some((key, sample)) = item.samples.first().filter(|_| !item.request.is_preflight()) else { continue };
-        let metric_round =
-            round.metrics.entry(key.metric.clone()).or_insert_with(|| empty_round(&item.request.metric.rule));
+        let metric_round = round
+            .metrics
+            .entry(item.request.metric.name.clone())
+            .or_insert_with(|| empty_round(&item.request.metric.rule));
         let count = match sample.verdict {
             Verdict::Pass => &mut metric_round.passed,
             Verdict::Fail => &mut metric_round.failed,

@@ -76,7 +76,7 @@ impl<'a> Preflight<'a> {
     /// Returns a message if a placeholder has no value for a member of the control group.
     pub fn find_unresolved_control(&self, state: &RolloutState) -> Option<String> {
         self.gate.metrics.iter().find(|metric| metric.rule.is_comparison())?;
-        let control = control_group_candidates(state).filter(|name| self.inputs.is_reachable(name));
+        let control = control_group_candidates(state, self.inputs).filter(|name| self.inputs.is_reachable(name));
         control.take(MAX_COMPARED).find_map(|name| self.run.find_unresolved(name, None, self.inputs))
     }
 
@@ -85,9 +85,11 @@ impl<'a> Preflight<'a> {
         match self.worst_finding(tally) {
             None => ready_members,
             // The revision may be what repairs the source.
-            Some((Finding::SourceUnreachable, ..)) => {
-                tally.groups.in_category(MemberCategory::Ready).filter(|name| self.is_down(name)).cloned().collect()
-            }
+            Some((Finding::SourceUnreachable, ..)) => tally
+                .in_stage(self.run.stage_index, MemberCategory::Ready)
+                .filter(|name| self.is_down(name))
+                .cloned()
+                .collect(),
             Some(_) => Vec::new(),
         }
     }
@@ -95,7 +97,7 @@ impl<'a> Preflight<'a> {
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
     pub fn worst_finding<'t>(&self, tally: &'t Tally) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
         // One decision assigns no more members than this.
-        let count = self.run.limits.concurrency.min(MAX_MEMBERS_PER_DECISION + 1);
+        let count = self.run.stage().concurrency_limit.min(MAX_MEMBERS_PER_DECISION + 1);
         let findings = self.next_members(tally, count).filter_map(|name| {
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
@@ -118,10 +120,9 @@ impl<'a> Preflight<'a> {
         let is_allowed = !rollout.paused && missing_source(rollout, &self.inputs.gates).is_none();
         let Some(campaign) = state.latest.as_ref().filter(|_| is_allowed) else { return };
         let (tally, now) = (Tally::of(campaign, &state.members, self.inputs), self.inputs.now);
-        let concurrency = self.run.limits.concurrency;
+        let concurrency = self.run.stage().concurrency_limit;
         // A run that waits for something else does not repeat its preflights.
-        let can_update =
-            tally.count(MemberCategory::Ready) > 0 && tally.capacity(self.run) > 0 && !tally.blocks_progress(self.run);
+        let can_update = tally.can_update(self.run, self.run.stage_index) && !tally.blocks_progress(self.run);
         let due_at =
             |name: &String| self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)));
         let Some(at) = self.next_members(&tally, concurrency).filter_map(due_at).min() else { return };
@@ -138,11 +139,12 @@ impl<'a> Preflight<'a> {
     /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
     /// order, these are all waiting members.
     fn next_members<'t>(&self, tally: &'t Tally, count: usize) -> impl Iterator<Item = &'t String> + use<'t> {
-        let order = self.inputs.desired.rollout().and_then(|rollout| rollout.order.as_ref());
-        let is_first_change = tally.assigned + tally.rollback_count() == 0;
+        let (order, counts) = (self.run.pipeline.order.as_ref(), tally.stage(self.run.stage_index));
+        let is_first_change = counts.assigned + counts.failed == 0;
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
-        let observing = tally.groups.in_category(MemberCategory::Observing).filter(move |_| is_first_change);
-        tally.groups.in_category(MemberCategory::Ready).chain(observing).take(if needs_all {
+        let observing =
+            tally.in_stage(self.run.stage_index, MemberCategory::Observing).filter(move |_| is_first_change);
+        tally.in_stage(self.run.stage_index, MemberCategory::Ready).chain(observing).take(if needs_all {
             usize::MAX
         } else {
             count
@@ -183,7 +185,7 @@ impl<'a> Preflight<'a> {
         let queries = metrics.flat_map(|metric| {
             let scope = (self.inputs, self.gate.is_per_member(metric).then_some(member));
             let render = move |template: &Template| {
-                let query = self.run.render_query(&template.without_fallbacks(), scope, WINDOW_SECONDS);
+                let query = self.run.render_query(self.gate, &template.without_fallbacks(), scope, WINDOW_SECONDS);
                 let requires_one_series = metric.rule.requires_one_series();
                 Some((PreflightMetric { name: metric.name.clone(), requires_one_series }, query.ok()?))
             };
@@ -203,6 +205,7 @@ impl<'a> Preflight<'a> {
         Some(MeasurementRequest {
             key: key(member),
             gate: self.gate_id(),
+            stage: self.run.stage_name().to_owned(),
             step_number: self.run.step_number(),
             background_series: None,
             revision: self.run.revision.clone(),

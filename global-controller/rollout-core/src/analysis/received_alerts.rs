@@ -85,12 +85,21 @@ impl AlertRule {
 /// An alert for a member counts if it started after that member was assigned the revision. An alert for the rollout
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
 pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, BTreeSet<String>)> {
-    let rule = run.gating.gate.as_ref().filter(|_| run.is_progressing())?.alerts.as_ref()?;
+    let gates = run.started_gates(|analysis| analysis.is_some_and(|analysis| analysis.alerts.is_some()));
+    gates.iter().find_map(|(stage, gate)| stage_alert_failure(run, *stage, gate.alerts.as_ref()?, state, inputs))
+}
+
+fn stage_alert_failure(
+    run: &Run,
+    stage: usize,
+    rule: &AlertRule,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<(String, BTreeSet<String>)> {
     let assignment_times: BTreeMap<&str, Millis> = state
-        .started_members()
-        .iter()
-        .filter(|name| state.phase_of(name).is_assigned())
-        .filter_map(|name| Some((name.as_str(), state.members.get(name)?.assigned_at)))
+        .records_in(run)
+        .filter(|(name, record)| record.phase.is_assigned() && inputs.stage_of(run, name, Some(record)) == stage)
+        .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
     let (mut descriptions, mut members) = (Vec::new(), BTreeSet::new());
     let is_new = |alert: &&ReceivedAlert| alert.is_firing() && alert.starts_at >= run.started_at;
@@ -117,8 +126,8 @@ pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) ->
 impl ActiveGate<'_> {
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
-    pub(crate) fn lost_alerts(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-        let run = state.run().filter(|_| self.gate.alerts.is_some())?;
+    fn lost_alerts(&self, inputs: &Inputs) -> Option<String> {
+        let run = self.gate.alerts.as_ref().map(|_| self.run)?;
         let mut losses = inputs.alerts.iter().filter(|(key, _)| key.starts_with(LOST_ALERTS_PREFIX));
         losses.any(|(_, loss)| loss.starts_at >= run.started_at).then(|| {
             "alerts that started during this run were dropped at the controller's size or count limit, so a failure may \
@@ -127,9 +136,11 @@ impl ActiveGate<'_> {
         })
     }
 
-    /// Returns a message if the watchdog is overdue for any updated member.
-    pub(crate) fn missing_watchdog(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-        self.gate.alerts.as_ref()?.missing_watchdog(self.measurable_members(state, inputs).into_keys(), inputs)
+    /// Returns a message if alerts were lost, or if the watchdog is overdue for any updated member.
+    pub(crate) fn alert_gap(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+        let rule = self.gate.alerts.as_ref()?;
+        self.lost_alerts(inputs)
+            .or_else(|| rule.missing_watchdog(self.measurable_members(state, inputs).into_keys(), inputs))
     }
 
     /// Returns the earliest time at which a watchdog becomes overdue unless it is received again.

@@ -32,6 +32,8 @@ pub struct MeasurementRequest {
     pub key: SampleKey,
     /// The gate that the measurement counts toward.
     pub gate: GateId,
+    /// The stage under which the history lists the measurement.
+    pub(crate) stage: String,
     /// The 1-based step number under which the history lists the measurement.
     pub(crate) step_number: usize,
     /// The key and gate of the background series for this metric, if the measurement also counts toward it.

@@ -9,7 +9,10 @@ use super::request::{DueMeasurements, MeasurementRequest, QueryTarget};
 use super::series::Series;
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
-use crate::{Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Template};
+use crate::{Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Stage, Template};
+
+/// The lowest limit of `{{window}}` in a rollback window. It covers four scrapes at the usual interval of 15s.
+const MIN_WINDOW_SECONDS: u32 = 60;
 
 /// Returns the measurements that are due now, and when the next one is due.
 ///
@@ -18,7 +21,9 @@ use crate::{Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, Sample
 pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
     // A deleted rollout makes no further progress.
     let Some(run) = state.run().filter(|_| !state.header.deleting) else { return DueMeasurements::default() };
-    let mut due = gate_measurements_due(run, state, inputs);
+    let inputs = &state.effective_inputs(inputs);
+    // While the rollback window is open, a later run has changed no member and has only its preflight.
+    let mut due = gate_measurements_due(state.run_in_window().unwrap_or(run), state, inputs);
     if let Some(preflight) = Preflight::of(run, inputs) {
         preflight.add_due(state, &mut due);
     }
@@ -26,26 +31,31 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
 }
 
 fn gate_measurements_due(run: &Run, state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
-    let (pause, background) = (ActiveGate::of(run), ActiveGate::in_background(run));
-    // During a pause, its gate sets the schedule and its measurements count toward both gates.
-    let Some(active) = pause.or(background) else { return DueMeasurements::default() };
-    // Use a time that is not earlier than the last decision, as decisions do, in case the clock moved backward.
-    let now = inputs.now.max(state.header.decided_at);
-    let all_series = active.series(state, inputs);
-    let obsolete = obsolete_series((pause, background), &all_series, inputs);
-    let mut due = DueMeasurements { obsolete, ..DueMeasurements::default() };
-    let mut ranges = BTreeMap::new();
-    for series in all_series {
-        let at = due_at(&active, &series);
-        let next = if at <= now { next_measurement_at(&active, now) } else { at };
-        due.next_at = due.next_at.into_iter().chain([next]).min();
-        if at <= now {
-            let metric = series.metric;
-            let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-            let request = build_request(series, (&active, background.as_ref()), (state, inputs), now);
-            let range_violation = check_ranges(ranges.entry(&metric.name).or_insert_with(scan), &request, run, state);
-            due.requests.push(MeasurementRequest { range_violation, ..request });
+    let (pause, gates, now) = (ActiveGate::of(run), run.background_gates(), inputs.now);
+    let backgrounds: Vec<ActiveGate<'_>> = gates.iter().map(|gate| ActiveGate::in_background(run, gate)).collect();
+    // During a pause, its gate sets the schedule of its stage, and its measurements count toward both gates.
+    let is_separate = |background: &&ActiveGate<'_>| pause.is_none_or(|pause| pause.stage != background.stage);
+    let (mut due, mut measured) = (DueMeasurements::default(), BTreeSet::new());
+    for active in pause.iter().chain(backgrounds.iter().filter(is_separate)) {
+        let background = backgrounds.iter().find(|background| background.stage == active.stage);
+        let mut ranges = BTreeMap::new();
+        for series in active.series(state, inputs) {
+            measured.insert(series.key.clone());
+            let at = due_at(active, &series);
+            let next = if at <= now { next_measurement_at(active, now) } else { at };
+            due.next_at = due.next_at.into_iter().chain([next]).min();
+            if at <= now {
+                let metric = series.metric;
+                let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
+                let request = build_request(series, (active, background), (state, inputs), now);
+                let range_violation =
+                    check_ranges(ranges.entry(&metric.name).or_insert_with(scan), &request, active, state);
+                due.requests.push(MeasurementRequest { range_violation, ..request });
+            }
         }
+    }
+    if pause.is_some() || !backgrounds.is_empty() {
+        due.obsolete = obsolete_series((pause, backgrounds.first().copied()), &measured, inputs);
     }
     due
 }
@@ -54,13 +64,16 @@ fn gate_measurements_due(run: &Run, state: &RolloutState, inputs: &Inputs) -> Du
 fn check_ranges(
     ranges: &[QueryRanges],
     request: &MeasurementRequest,
-    run: &Run,
+    active: &ActiveGate<'_>,
     state: &RolloutState,
 ) -> Option<String> {
-    let assigned_at = |name: &String| state.members.get(name).map(|record| record.assigned_at);
-    let changed_at = match &request.key.member {
-        Some(member) => assigned_at(member),
-        None => state.started_members().iter().filter_map(assigned_at).min(),
+    let run = active.run;
+    let changed_at = if let Some(member) = &request.key.member {
+        state.members.get(member).map(|record| record.assigned_at)
+    } else {
+        let stage = Some(&run.stage_at(active.stage).name);
+        let records = state.records_in(run).filter(|(_, record)| record.stage.as_ref() == stage);
+        records.map(|(_, record)| record.assigned_at).min()
     };
     let changed = (request.at - changed_at.unwrap_or_default().max(run.started_at)) / 1000;
     let timing = Timing { now: request.at / 1000, window: request.window_seconds, changed };
@@ -69,14 +82,13 @@ fn check_ranges(
 
 fn obsolete_series(
     (pause, background): (Option<ActiveGate<'_>>, Option<ActiveGate<'_>>),
-    measured: &[Series<'_>],
+    measured: &BTreeSet<SampleKey>,
     inputs: &Inputs,
 ) -> Vec<SampleKey> {
-    let measured: BTreeSet<&SampleKey> = measured.iter().map(|series| &series.key).collect();
     let gate_of = |key: &SampleKey| if key.background { background } else { pause };
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The status shows the warnings of a preflight until the next run.
-        preflight::SERIES => pause.or(background).is_some_and(|active| sample.gate.run != active.id.run),
+        preflight::SERIES => pause.or(background).is_some_and(|active| sample.gate.run < active.id.run),
         _ => gate_of(key).is_none_or(|active| sample.gate != active.id),
     };
     let obsolete_samples = inputs.samples.iter().filter(|(key, sample)| is_old(key, sample) && !measured.contains(key));
@@ -104,11 +116,11 @@ fn build_request(
     let Series { metric, key, since, first_at: _, sample: _, run: _ } = series;
     let seconds_since = |since: Millis| now.saturating_sub(since).max(0) / 1000;
     let render = |template: &Template, member: Option<&str>, window: i64| {
-        let query = active.run.render_query(template, (inputs, member), window);
+        let query = active.run.render_query(active.gate, template, (inputs, member), window);
         query.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
     };
     let member = key.member.as_deref();
-    let window = round_window(seconds_since(since));
+    let window = round_window(seconds_since(since)).min(max_window_seconds(active));
     let compared = match &metric.rule {
         Rule::Drop { .. } => compared_members(active, &active.measurable_members(state, inputs), state, inputs),
         _ => Vec::new(),
@@ -133,13 +145,13 @@ fn build_request(
     let interval = i64::from(active.gate.schedule.interval_seconds) * 1000;
     let (gate, window_seconds) = (active.id, seconds_since(since));
     let counting_background = background.filter(|background| !active.background && background.measures(metric));
-    let background_series =
-        counting_background.map(|background| (SampleKey { background: true, ..key.clone() }, background.id));
+    let background_series = counting_background.map(|background| (background.key(metric, member), background.id));
     let metric = metric.clone();
     MeasurementRequest {
         key,
         gate,
-        step_number: (gate.step + 1).min(active.run.step_number()),
+        stage: active.run.stage_name().to_owned(),
+        step_number: active.run.step_number(),
         background_series,
         revision: active.run.revision.clone(),
         target,
@@ -153,6 +165,18 @@ fn build_request(
         compared,
         interval,
     }
+}
+
+/// Returns the limit of `{{window}}`. In a rollback window, hours of good data would hide a new failure, so a query
+/// reads no more than it did in the stage's gates (rule 58).
+fn max_window_seconds(active: &ActiveGate<'_>) -> i64 {
+    let run = active.run;
+    if !run.is_finished() {
+        return i64::MAX;
+    }
+    let pause = run.pipeline.stage(&run.stage_at(active.stage).name).map_or(0, Stage::longest_pause);
+    let schedule = active.gate.schedule;
+    pause.max(schedule.max_pause_seconds).max(schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
 }
 
 /// Rounds a window down by at most one sixteenth, so that members that became healthy at about the same time can share

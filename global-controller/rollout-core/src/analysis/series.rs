@@ -6,7 +6,7 @@ use crds::Payload;
 
 use super::{ActiveGate, control_group};
 use crate::common::format;
-use crate::{Inputs, MemberPhase, Metric, Millis, RolloutState, Rule, Run, Sample, SampleKey};
+use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Rule, Run, Sample, SampleKey};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
 const MAX_QUERY_CHARS: usize = 300;
@@ -34,18 +34,20 @@ impl<'a> ActiveGate<'a> {
         let Some(last_healthy_at) = updated.values().copied().max() else { return Vec::new() };
         let first_healthy_at = updated.values().copied().min().unwrap_or(last_healthy_at);
         let series = |metric: &'a Metric, member: Option<&str>, since: Millis| {
-            let (name, member) = (metric.name.clone(), member.map(str::to_owned));
             // While members become healthy one by one, a fleet-wide series does not wait for the last of them.
             let healthy_at = if member.is_some() { since } else { first_healthy_at };
             let first_at = if self.background { self.id.started_at.max(healthy_at) } else { self.id.started_at };
-            let key = SampleKey { metric: name, member, background: self.background };
+            let key = self.key(metric, member);
             let sample = Sample::if_in_gate(inputs.samples.get(&key), self.id, &self.run.revision);
             Series { run: self.run, metric, key, since, first_at, sample }
         };
-        let has_control_group = control_group::has_control_group(state);
+
         let series_of_metric = |metric: &'a Metric| -> Vec<Series<'a>> {
             if matches!(metric.rule, Rule::Drop { .. }) {
-                has_control_group.then(|| series(metric, None, self.id.started_at)).into_iter().collect()
+                control_group::has_control_group(state, inputs)
+                    .then(|| series(metric, None, self.id.started_at))
+                    .into_iter()
+                    .collect()
             } else if self.gate.is_per_member(metric) {
                 updated.iter().map(|(name, since)| series(metric, Some(name), *since)).collect()
             } else {
@@ -55,20 +57,38 @@ impl<'a> ActiveGate<'a> {
         self.gate.metrics.iter().filter(|metric| self.measures(metric)).flat_map(series_of_metric).collect()
     }
 
-    /// Returns the updated members that are healthy, reachable and scaled above zero. Metrics cover only these members
-    /// (rule 19).
+    /// Returns the key of a series. Stages are measured concurrently in the background, so the key of a series without a
+    /// member names the stage.
+    pub(super) fn key(&self, metric: &Metric, member: Option<&str>) -> SampleKey {
+        let stage = &self.run.stage_at(self.stage).name;
+        let is_ambiguous = self.background && member.is_none() && !stage.is_empty();
+        let metric = if is_ambiguous { format!("{stage}.{}", metric.name) } else { metric.name.clone() };
+        SampleKey { metric, member: member.map(str::to_owned), background: self.background }
+    }
+
+    /// Returns the stage's updated members that are healthy, reachable and scaled above zero (rule 19). After the run, a
+    /// member cannot fail by its health, so the rollback window also measures members that are no longer healthy.
     ///
     /// Each is paired with the start of its measurement window: when it became healthy or when the last fleet-wide
     /// degradation ended, whichever is later.
     pub fn measurable_members<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Millis> {
-        let is_idle = |name: &String| state.members.get(name).is_some_and(|record| record.idle);
-        let healthy_since = |name: &'s String| match state.phase_of(name) {
-            MemberPhase::Healthy { since } if inputs.is_reachable(name) && !is_idle(name) => {
-                Some((name.as_str(), since.max(self.run.gating.degraded_until)))
-            }
-            _ => None,
+        let healthy_since = |(name, record): (&'s String, &MemberRecord)| {
+            let since = match (record.phase, self.run.finished_at) {
+                // Otherwise the window of a member that keeps crashing would restart before it has enough data.
+                (MemberPhase::Healthy { since } | MemberPhase::Unhealthy { since }, Some(end))
+                    if record.assigned_at <= end =>
+                {
+                    since.min(end)
+                }
+                (MemberPhase::Healthy { since }, _) | (MemberPhase::Unhealthy { since }, Some(_)) => since,
+                _ => return None,
+            };
+            let is_measurable = inputs.stage_of(self.run, name, Some(record)) == self.stage
+                && inputs.is_reachable(name)
+                && !record.idle;
+            is_measurable.then_some((name.as_str(), since.max(self.run.gating.degraded_until)))
         };
-        state.started_members().iter().filter_map(healthy_since).collect()
+        state.records_in(self.run).filter_map(healthy_since).collect()
     }
 }
 

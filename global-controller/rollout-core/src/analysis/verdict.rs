@@ -8,7 +8,7 @@ use super::ActiveGate;
 use super::received_alerts::alert_failure;
 use super::series::{Series, format_no_requests};
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
-use crate::{Comparison, Inputs, Millis, QueryEvidence, RolloutState, Rule, Sample};
+use crate::{Comparison, Inputs, Millis, QueryEvidence, RolloutState, Rule, Run, Sample};
 
 /// The number of intervals after which a sample is too old to pass a gate.
 const STALE_INTERVALS: i64 = 3;
@@ -39,7 +39,7 @@ impl GateEvaluation {
     /// Evaluates the run's gate. Returns `None` if no pause or soak is being measured and no alert or background series
     /// has failed.
     pub fn of(state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        let run = state.run()?;
+        let run = state.run().filter(|run| run.is_progressing())?;
         if let Some((text, members)) = alert_failure(run, state, inputs) {
             return Some(Self::failed(text, members, QueryEvidence::default()));
         }
@@ -48,8 +48,19 @@ impl GateEvaluation {
         if evaluation.as_ref().is_some_and(|evaluation| evaluation.is_fleet_wide || evaluation.failure().is_some()) {
             return evaluation;
         }
-        let background = ActiveGate::in_background(run);
-        background.and_then(|background| background.background_failure(state, inputs)).or(evaluation)
+        Self::background_failure(run, state, inputs).or(evaluation)
+    }
+
+    /// Returns the failed evaluation if a background series has exceeded its failure limit.
+    pub(super) fn background_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        run.background_gates().iter().find_map(|gate| {
+            let active = ActiveGate::in_background(run, gate);
+            let all_series = active.series(state, inputs);
+            let mut failed = all_series.iter().filter(|series| series.exceeds_failure_limit(&active)).peekable();
+            let first = failed.peek()?;
+            let (text, evidence) = (first.describe_failure(&active), first.query_evidence());
+            Some(Self::failed(text, failed.filter_map(|series| series.key.member.clone()).collect(), evidence))
+        })
     }
 
     fn evaluate_active(active: ActiveGate<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
@@ -62,7 +73,7 @@ impl GateEvaluation {
             evaluate_series(&active, &all_series, (is_expired, now))
         };
         // The absence of alerts proves nothing if alerts were lost or the watchdog is missing, so this overrides a pass.
-        let alert_gap = active.lost_alerts(state, inputs).or_else(|| active.missing_watchdog(state, inputs));
+        let alert_gap = active.alert_gap(state, inputs);
         let (verdict, text) = match alert_gap.filter(|_| verdict == Some(Verdict::Pass)) {
             Some(alert_gap) => (Some(Verdict::NoData), alert_gap),
             None => (verdict, text),
@@ -308,7 +319,7 @@ impl Series<'_> {
         fails_on_no_data && is_expired && self.is_final(active) && self.verdict() == Some(Verdict::NoData)
     }
 
-    fn verdict(&self) -> Option<Verdict> {
+    pub(super) fn verdict(&self) -> Option<Verdict> {
         self.sample.map(|sample| sample.verdict)
     }
 
@@ -339,11 +350,12 @@ impl Series<'_> {
     /// Formats where the series is measured, such as " on cluster staging". Empty for a fleet-wide series in a pause.
     fn format_location(&self) -> String {
         let cluster = self.key.member.as_ref().map(|cluster| format!(" on cluster {cluster}")).unwrap_or_default();
-        if self.key.background { format!("{cluster} during background analysis") } else { cluster }
+        let period = if self.run.is_finished() { "the rollback window" } else { "background analysis" };
+        if self.key.background { format!("{cluster} during {period}") } else { cluster }
     }
 
     /// Formats the latest measurement: "metric latency passed on cluster staging (0.1, expected value < 0.25)".
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let (name, location) = (&self.metric.name, self.format_location());
         let Some(sample) = self.sample else { return format!("metric {name} has not been measured{location} yet") };
         if let Some(query) = sample.queries.last().filter(|_| sample.total_is_empty) {

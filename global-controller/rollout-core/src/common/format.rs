@@ -149,6 +149,20 @@ pub(crate) fn status_count(clusters: usize) -> i32 {
     i32::try_from(clusters).unwrap_or(i32::MAX)
 }
 
+/// Returns " in stage prod", or an empty string for the unnamed stage of `canary`.
+pub(crate) fn in_stage(name: &str) -> String {
+    if name.is_empty() { String::new() } else { format!(" in stage {name}") }
+}
+
+/// Formats a step: "step 2", "step 2 in stage prod", or "the start of stage prod" for step 0.
+pub(crate) fn step(stage: &str, number: i32) -> String {
+    if number == 0 && !stage.is_empty() {
+        format!("the start of stage {stage}")
+    } else {
+        format!("step {number}{}", in_stage(stage))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

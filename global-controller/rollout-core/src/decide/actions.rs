@@ -6,8 +6,10 @@
 mod abort;
 mod accept_hub;
 mod approve;
+mod expedite;
 mod resume;
 mod retry;
+mod rollback;
 
 use crds::{ActionKind, ActionOutcome, Revision};
 
@@ -41,6 +43,8 @@ pub(super) fn process_actions(draft: &mut Draft<'_>) {
     process_each(draft, |draft, action| match action.spec.action {
         ActionKind::Approve => Ok(ActionProgress::Pending),
         ActionKind::Abort => abort::handle_abort(draft, action),
+        ActionKind::Rollback => rollback::handle_rollback(draft, action),
+        ActionKind::Expedite => expedite::handle_expedite(draft, action),
         ActionKind::Retry => retry::handle_retry(draft, action),
         ActionKind::Resume => resume::handle_resume(draft, action),
         ActionKind::AcceptHub => {
@@ -50,7 +54,7 @@ pub(super) fn process_actions(draft: &mut Draft<'_>) {
 }
 
 /// Processes actions while a hub restore has not been accepted. Only `AcceptHub` and, if `can_roll_back` is set, `Abort`
-/// are applied. Actions from before the hold may have come from the backup, and may already have been applied.
+/// and `Rollback` are applied. Actions from before the hold may be from the backup, and may already have been applied.
 pub(super) fn process_actions_on_restored_hub(draft: &mut Draft<'_>, can_roll_back: bool) {
     let since = draft.inputs.hub.restored.as_ref().map_or(Millis::MAX, |restore| restore.since);
     process_each(draft, |draft, action| {
@@ -60,10 +64,11 @@ pub(super) fn process_actions_on_restored_hub(draft: &mut Draft<'_>, can_roll_ba
             }
             ActionKind::AcceptHub => return accept_hub::handle_accept_hub(draft, action),
             ActionKind::Abort if can_roll_back => return abort::handle_abort(draft, action),
-            ActionKind::Abort => {
+            ActionKind::Rollback if can_roll_back => return rollback::handle_rollback(draft, action),
+            ActionKind::Abort | ActionKind::Rollback => {
                 "The hub was restored from a backup, and the controller's store does not have the current state of this run. Accept the hub, check the run, and create a new action."
             }
-            ActionKind::Approve | ActionKind::Retry | ActionKind::Resume => {
+            ActionKind::Approve | ActionKind::Expedite | ActionKind::Retry | ActionKind::Resume => {
                 "The hub was restored from a backup, so the spec may be outdated. Accept the hub, check the run, and create a new action."
             }
         };
@@ -75,9 +80,7 @@ pub(super) fn process_actions_on_restored_hub(draft: &mut Draft<'_>, can_roll_ba
 pub(super) fn reject_stale_approvals(draft: &mut Draft<'_>) {
     process_each(draft, |draft, action| match action.spec.action {
         ActionKind::Approve => approve::check_approval(draft, action),
-        ActionKind::Abort | ActionKind::Retry | ActionKind::Resume | ActionKind::AcceptHub => {
-            Ok(ActionProgress::Pending)
-        }
+        _ => Ok(ActionProgress::Pending),
     });
 }
 

@@ -9,19 +9,19 @@ use std::collections::BTreeSet;
 use crds::GateMode;
 
 use super::draft::Draft;
-use super::{actions, timer};
+use super::{actions, stages, timer};
 use crate::analysis::{GateEvaluation, missing_source};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::planning::waves::{concurrency_limit, current_weight, raise_limits, wave_end};
+
 use crate::progress::tally::{MemberCategory, Tally};
-use crate::{Clock, MemberSelection, Rollout, Run, RunPhase};
+use crate::{Clock, LastSuccess, MemberSelection, Rollout, Run, RunPhase};
 
 /// Advances the run as far as the evidence allows. Each iteration ends a phase, so the number of steps bounds the loop.
 pub(super) fn advance_run(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
     let was_active = draft.active_run().is_some();
-    while may_proceed(draft, rollout) && try_end_phase(draft) {}
+    while may_proceed(draft, rollout) && (try_switch_stage(draft) || try_end_phase(draft)) {}
     if was_active && draft.active_run().is_none() && has_late_joiners(draft, selection) {
         // The members that joined late must catch up. That starts in the next decision.
         draft.has_more = true;
@@ -42,17 +42,35 @@ fn may_proceed(draft: &Draft<'_>, rollout: &Rollout) -> bool {
     !is_blocked && draft.active_run().is_some_and(|run| Some(&run.revision) == desired_revision)
 }
 
+/// Leaves a stage that has started no member, if it is empty or a skipped stage before it has gained members.
+fn try_switch_stage(draft: &mut Draft<'_>) -> bool {
+    let is_due = |run: &Run| run.stage().started == 0 && run.next_stage() != Some(run.stage_index);
+    draft.active_run().is_some_and(is_due) && move_to_next_stage(draft)
+}
+
+/// Starts the next stage, if there is one. The next decision adds the members that joined late to the plan.
+fn move_to_next_stage(draft: &mut Draft<'_>) -> bool {
+    let has_moved = stages::start_next_stage(draft);
+    draft.has_more |= has_moved;
+    draft.needs_replan |= has_moved;
+    has_moved
+}
+
 /// Ends the current phase if possible, and returns whether it did.
 ///
 /// Every member must be healthy, except for failed members within the budget that are no longer rolling back,
 /// unreachable members within their own budget, and cordoned members.
 fn try_end_phase(draft: &mut Draft<'_>) -> bool {
+    let Some(run) = draft.active_run().filter(|run| run.empty_stage().is_none()).cloned() else { return false };
     let started = draft.state.started_members().len();
     let Some(tally) = draft.tally(CampaignKind::Latest) else { return false };
     let (healthy_count, unreachable, cordoned) =
-        (tally.count(MemberCategory::Healthy), tally.unreachable_count(), tally.count(MemberCategory::Cordoned));
-    let accounted_for = healthy_count + tally.rollback_count() + unreachable + cordoned;
-    if healthy_count == 0 || accounted_for < started || tally.count(MemberCategory::RollingBack) > 0 {
+        (tally.evidence(&run), tally.unreachable_count(), tally.count(MemberCategory::Cordoned));
+    let accounted_for = tally.count(MemberCategory::Healthy) + tally.rollback_count() + unreachable + cordoned;
+    let is_empty = run.stage().members == 0 && !run.restoring;
+    // An `approvalBefore` precedes the evidence, and the revision of an extending run is already accepted.
+    let has_evidence = healthy_count > 0 || if is_empty { run.extending } else { run.step_number() == 0 };
+    if !has_evidence || accounted_for < started || tally.count(MemberCategory::RollingBack) > 0 {
         return false;
     }
     let settings = &draft.inputs.gates;
@@ -65,6 +83,8 @@ fn try_end_phase(draft: &mut Draft<'_>) -> bool {
         return false;
     }
     match phase {
+        // `try_switch_stage` found no other stage.
+        _ if is_empty => mark_succeeded(draft),
         RunPhase::Updating if pause_seconds > 0 => {
             timer::start_timer(draft, is_last_step, pause_seconds, healthy_count)
         }
@@ -110,49 +130,22 @@ fn is_approved(draft: &mut Draft<'_>) -> bool {
 
 fn finish_step(draft: &mut Draft<'_>, is_last_step: bool, healthy_count: usize) {
     if is_last_step {
-        return mark_succeeded(draft, healthy_count);
+        stages::finish_stage(draft, healthy_count);
+        if !move_to_next_stage(draft) {
+            mark_succeeded(draft);
+        }
+        return;
     }
     if let Some(run) = draft.active_run_mut() {
         run.step += 1;
         run.phase = RunPhase::Updating;
     }
-    start_step(draft);
+    stages::start_step(draft);
 }
 
-/// Starts the run's current step, resolving its weight and limits against the current plan.
-pub(super) fn start_step(draft: &mut Draft<'_>) {
-    start_step_with_min_members(draft, 1);
-}
-
-/// Starts the run's current step with at least `min_members` members in the started waves, if the plan has that many.
-pub(super) fn start_step_with_min_members(draft: &mut Draft<'_>, min_members: usize) {
-    let Some(latest) = draft.state.latest.as_mut() else { return };
-    let (weight, previous_end, planned) = (current_weight(&latest.run), latest.wave_end, latest.members.len());
-    latest.wave_end = wave_end(weight, planned, previous_end).max(min_members.min(planned));
-    raise_limits(&mut latest.run, latest.wave_end);
-    let (run, end) = (&latest.run, latest.wave_end);
-    // After an explicit step to 100%, only members that joined during that step are left to update.
-    if run.is_past_steps() && !run.strategy.has_implicit_step() && end == previous_end {
-        return;
-    }
-    let format_limit =
-        |limit: usize, verb: &str| if limit == 0 { String::new() } else { format!(", {limit} may {verb}") };
-    let (fail, unreachable) =
-        (format_limit(run.limits.failures, "fail"), format_limit(run.limits.unreachable, "be unreachable"));
-    let approval = if run.needs_approval() { "; requires approval" } else { "" };
-    let message = format!(
-        "Step {} of {} started: {}% covers {end} of {} ({} new); at most {} updating at once{fail}{unreachable}{approval}",
-        run.step_number(),
-        run.strategy.step_count(),
-        weight.percent(),
-        format::clusters(planned),
-        end - previous_end,
-        run.limits.concurrency
-    );
-    draft.emit_event(EventKind::Normal, "StepStarted", &message);
-}
-
-fn mark_succeeded(draft: &mut Draft<'_>, healthy_count: usize) {
+fn mark_succeeded(draft: &mut Draft<'_>) {
+    stages::skip_empty_stages(draft, usize::MAX);
+    let healthy_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.count(MemberCategory::Healthy));
     let (now, total) = (draft.inputs.now, format::clusters(healthy_count));
     let skipped = format::skipped_suffix(&draft.state.skipped_members());
     let Some(latest) = &draft.state.latest else { return };
@@ -165,10 +158,11 @@ fn mark_succeeded(draft: &mut Draft<'_>, healthy_count: usize) {
     let deferred = format::deferred_suffix((&unreachable, &cordoned));
     let partial = format::partial_suffix(&latest.partial_members(records));
     let Some(run) = draft.active_run_mut() else { return };
-    run.phase = RunPhase::Succeeded;
+    (run.phase, run.step) = (RunPhase::Succeeded, run.strategy.steps.len());
+    let passed = run.succeeded_stages();
     run.finished_at = Some(now);
     let (number, revision, changed_any_member) =
-        (run.number, run.revision.clone(), run.changed_members || run.failures > 0);
+        (run.number, run.revision.clone(), run.changed_members || run.failures() > 0);
     let short_revision = revision.short();
     let (reason, message) = if changed_any_member {
         (
@@ -185,8 +179,16 @@ fn mark_succeeded(draft: &mut Draft<'_>, healthy_count: usize) {
             ),
         )
     };
-    draft.state.header.settled_run = number;
-    draft.state.header.accepted_revision = Some(revision);
+    let header = &mut draft.state.header;
+    let success = LastSuccess {
+        run: None,
+        previous_revision: header.accepted_revision.replace(revision),
+        previous_stages: std::mem::replace(&mut header.accepted_stages, passed),
+        previous_settled_run: std::mem::replace(&mut header.settled_run, number),
+    };
+    // After a run that confirmed the accepted revision, that revision is also the previous state of most members.
+    header.last_success = (success.previous_revision != header.accepted_revision).then_some(success);
+    header.superseded_runs = 0;
     draft.emit_event(EventKind::Normal, reason, &message);
 }
 
@@ -207,8 +209,7 @@ pub(super) fn advance_catch_up_waves(draft: &mut Draft<'_>, kind: CampaignKind, 
 
 /// Returns whether a member is left for another catch-up wave, and no member is in progress.
 pub(super) fn can_start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
-    draft.state.campaign(kind).is_some_and(|campaign| !campaign.unstarted_members().is_empty())
-        && draft.tally(kind).is_some_and(Tally::is_settled)
+    draft.run(kind).and_then(next_catch_up_stage).is_some() && draft.tally(kind).is_some_and(Tally::is_settled)
 }
 
 /// Starts a wave sized to the concurrency limit. Returns `false` if no member is left or a member is still in progress.
@@ -216,20 +217,17 @@ fn start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
     if !can_start_wave(draft, kind) {
         return false;
     }
-    let Some(campaign) = draft.state.campaign_mut(kind) else { return false };
-    let (started, planned) = (campaign.wave_end, campaign.members.len());
-    let limit = campaign.run.limits.concurrency.max(concurrency_limit(campaign.run.strategy.max_concurrency, planned));
-    let end = planned.min(started + limit);
-    let names = format::named_clusters(campaign.members.get(started..end).unwrap_or_default());
-    campaign.wave_end = end;
-    let run = &mut campaign.run;
-    raise_limits(run, end);
-    run.caught_up += end - started;
-    let message = format!(
-        "Catch-up started on {names}: applying accepted revision {} from run {}",
-        run.revision.short(),
-        run.number
-    );
-    draft.emit_event(EventKind::Normal, "CatchUpStarted", &message);
-    true
+    let inputs = draft.inputs;
+    let Some((campaign, records)) = draft.campaign_mut(kind) else { return false };
+    let Some(index) = next_catch_up_stage(&campaign.run) else { return false };
+    let stage = campaign.run.stage_at(index);
+    let limit = stage.concurrency_limit.max(stage.max_concurrency.resolve_ceil(stage.members));
+    let count = campaign.start_members(limit, |_, stage| stage == index, records, inputs);
+    stages::record_catch_up(draft, kind, count);
+    count > 0
+}
+
+/// Returns the first stage that has succeeded and has members whose wave has not started.
+fn next_catch_up_stage(run: &Run) -> Option<usize> {
+    run.stages.iter().position(|stage| stage.has_succeeded() && stage.started < stage.members)
 }

@@ -11,12 +11,12 @@ use crds::{Intent, OnDrift};
 
 use super::domains::DomainLimits;
 use super::draft::Draft;
-use super::{advance, build_assignment, gate};
+use super::{advance, build_assignment, gate, late_rollback};
 use crate::analysis::Preflight;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::MAX_MEMBERS_PER_DECISION;
 use crate::progress::reports::current_report;
-use crate::progress::tally::{MemberCategory, earlier_rollback_deadline};
+use crate::progress::tally::{MemberCategory, Tally, earlier_rollback_deadline};
 use crate::recovery::belongs_to_run;
 use crate::{AssignmentPolicy, MemberPhase, MemberRecord, Rollout, Run, RunPhase, UpdateStatus};
 
@@ -28,25 +28,32 @@ pub(super) fn assign_members(draft: &mut Draft<'_>, kind: CampaignKind, rollout:
     let Some(run) = draft.run(kind).filter(|run| may_assign(draft, kind, rollout, run)).cloned() else { return };
     let Some(tally) = draft.tally(kind) else { return };
     let is_blocked = run.is_progressing() && tally.blocks_progress(&run);
-    let (nothing_updated, capacity) = (run.step == 0 && tally.assigned == 0, tally.capacity(&run));
-    // Failure domain limits choose among all ready members. Otherwise list only as many as can be assigned. The list
-    // may exceed the per-decision maximum by one, so that `has_more` is set if members remain.
-    let needs_all_ready_members = rollout.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
-    let limit =
-        if needs_all_ready_members && capacity > 0 { usize::MAX } else { capacity.min(MAX_MEMBERS_PER_DECISION + 1) };
-    let ready_members: Vec<String> = tally.groups.in_category(MemberCategory::Ready).take(limit).cloned().collect();
+    let nothing_updated = run.step_number() <= 1 && tally.assigned == 0;
+    let ready_members: Vec<Vec<String>> =
+        (0..run.stages.len()).map(|stage| next_ready_members(tally, &run, stage)).collect();
     assign_observe(draft, kind, rollout, &run, nothing_updated);
     // A member with an unresolved placeholder does not hold a catch-up, so its wave may have just ended.
     draft.has_more |= advance::may_catch_up(draft, kind, rollout) && advance::can_start_wave(draft, kind);
-    if ready_members.is_empty() {
+    if ready_members.iter().all(Vec::is_empty) {
         return;
     }
     let has_gate_failed = run.is_progressing() && gate::has_failed(draft);
     let is_held = (rollout.paused && !run.is_restoring()) || is_blocked || has_gate_failed;
-    if !is_held {
-        let admitted = admit_by_preflight(draft, kind, &run, ready_members);
-        assign_apply(draft, kind, rollout, &run, (admitted, capacity));
+    for (stage, ready) in ready_members.into_iter().enumerate().filter(|(_, ready)| !is_held && !ready.is_empty()) {
+        // Members of other stages are catching up, which has no preflight.
+        let admitted = if stage == run.stage_index { admit_by_preflight(draft, kind, &run, ready) } else { ready };
+        assign_apply(draft, kind, &run, stage, &admitted);
     }
+}
+
+/// Returns the ready members of a stage that may be updated next.
+fn next_ready_members(tally: &Tally, run: &Run, stage: usize) -> Vec<String> {
+    // Failure domain limits choose among all ready members. Otherwise list only as many as can be assigned. The list
+    // may exceed the per-decision maximum by one, so that `has_more` is set if members remain.
+    let needs_all = run.pipeline.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
+    let capacity = tally.capacity(run, stage);
+    let limit = if needs_all && capacity > 0 { usize::MAX } else { capacity.min(MAX_MEMBERS_PER_DECISION + 1) };
+    tally.in_stage(stage, MemberCategory::Ready).take(limit.min(tally.stage(stage).ready)).cloned().collect()
 }
 
 /// Returns the members that the preflight lets the run update now (rule 26).
@@ -129,15 +136,10 @@ fn has_observe_assignment(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
     assignment.is_some_and(|assignment| assignment.spec.intent == Intent::Observe && belongs_to_run(assignment, run))
 }
 
-fn assign_apply(
-    draft: &mut Draft<'_>,
-    kind: CampaignKind,
-    rollout: &Rollout,
-    run: &Run,
-    (ready_members, mut capacity): (Vec<String>, usize),
-) {
-    let mut domains = DomainLimits::of(draft, kind, rollout);
-    for name in &ready_members {
+fn assign_apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, stage: usize, ready_members: &[String]) {
+    let mut capacity = draft.tally(kind).map_or(0, |tally| tally.capacity(run, stage));
+    let mut domains = DomainLimits::of(draft, kind);
+    for name in ready_members {
         if capacity == 0 {
             return;
         }
@@ -154,10 +156,13 @@ fn assign_apply(
         if let Some(domains) = &mut domains {
             domains.reserve(draft, name);
         }
-        if !draft.inputs.runs_revision(run, name, &observed.images)
-            && let Some(run) = draft.run_mut(kind)
-        {
-            run.changed_members = true;
+        if run.is_progressing() {
+            late_rollback::forget_last_success(draft, name);
+        }
+        let is_changed = !draft.inputs.runs_revision(run, name, &observed.images);
+        if let Some(run) = draft.run_mut(kind) {
+            run.has_assigned = true;
+            run.changed_members |= is_changed;
         }
     }
 }

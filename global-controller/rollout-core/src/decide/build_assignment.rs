@@ -38,9 +38,12 @@ pub(super) fn observe(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name
 pub(super) fn apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str, observed: &WorkloadObservation) {
     let since = draft.inputs.now;
     let policy = run.apply_policy();
+    let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
     draft.update_record(kind, name, |record| {
         record.phase = MemberPhase::Applying { since };
         record.assigned_at = since;
+        record.stage = stage.map(|stage| stage.name.clone());
+        record.settled = None;
         record.policy = policy;
         record.outage = Outage::None;
         record.ready_since = None;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crds::IntOrPercent;
 
 use super::draft::Draft;
-use crate::Rollout;
+
 use crate::model::campaign::CampaignKind;
 
 /// The number of updating members in each domain, and the limit.
@@ -29,8 +29,8 @@ impl DomainLimits {
     /// Counts a campaign's members by domain. Returns `None` if there is no per-domain limit.
     ///
     /// An unreachable member keeps its slot, because the update may be what took it down.
-    pub(super) fn of(draft: &Draft<'_>, kind: CampaignKind, rollout: &Rollout) -> Option<Self> {
-        let order = rollout.order.as_ref()?;
+    pub(super) fn of(draft: &Draft<'_>, kind: CampaignKind) -> Option<Self> {
+        let order = draft.run(kind)?.pipeline.order.as_ref()?;
         let (label, limit) = (order.spread_by.clone()?, order.max_per_domain?);
         let mut domains = Self { label, limit, counts: BTreeMap::new() };
         let campaign = draft.state.campaign(kind)?;

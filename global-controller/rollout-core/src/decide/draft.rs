@@ -14,7 +14,7 @@ use crate::model::decision::{Command, Event, EventKind, MAX_MEMBERS_PER_DECISION
 use crate::progress::rollback::RollbackProgress;
 use crate::progress::tally::Tally;
 use crate::status::view::CachedTallies;
-use crate::{Campaign, Inputs, MemberRecord, RolloutState, Run, RunPhase, Target};
+use crate::{Campaign, Inputs, Map, MemberRecord, RolloutState, Run, RunPhase, Target};
 
 /// The transaction operations that one member needs: its record and its assignment, plus its report when the member is
 /// forgotten.
@@ -36,6 +36,8 @@ pub(super) struct Draft<'a> {
     /// Whether another decision must follow immediately, usually because more changes are needed than fit in one
     /// transaction. If so, the member records may be incomplete, and no phase may draw conclusions from them.
     pub has_more: bool,
+    /// Whether the run changed its stage or was rolled back after its success, so that all members must be examined.
+    pub needs_replan: bool,
     /// The commands, in order.
     pub commands: Vec<Command>,
     /// The members whose records this decision may have changed. Transaction capacity is reserved for each of them.
@@ -97,6 +99,7 @@ impl<'a> Draft<'a> {
             state: state.clone(),
             inputs,
             has_more: false,
+            needs_replan: false,
             commands: Vec::new(),
             changed_members: BTreeSet::new(),
             claim_count: 0,
@@ -225,6 +228,20 @@ impl<'a> Draft<'a> {
     /// Returns the latest run mutably if it is progressing through its steps.
     pub fn active_run_mut(&mut self) -> Option<&mut Run> {
         self.run_mut(CampaignKind::Latest).filter(|run| run.is_progressing())
+    }
+
+    /// Returns a campaign mutably, together with the member records.
+    pub fn campaign_mut(&mut self, kind: CampaignKind) -> Option<(&mut Campaign, &Map<MemberRecord>)> {
+        let campaign = match kind {
+            CampaignKind::Latest => &mut self.state.latest,
+            CampaignKind::CatchUp => &mut self.state.catch_up,
+        };
+        Some((campaign.as_mut()?, &self.state.members))
+    }
+
+    /// Discards the tallies, after a change to the stages or gates that member categories depend on.
+    pub fn clear_tallies(&mut self) {
+        self.tallies = TallyCaches::default();
     }
 
     /// Applies `change` to a member's record. First creates the record if necessary, and makes it refer to the

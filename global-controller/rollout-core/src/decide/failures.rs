@@ -84,11 +84,14 @@ fn fail_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, problem: &M
     let since = draft.inputs.now;
     build_assignment::roll_back(draft, kind, run, &problem.name, MemberPhase::RollingBack { since });
     draft.update_record(kind, &problem.name, |record| record.failed_in = run.number);
-    if let Some(run) = draft.run_mut(kind) {
-        run.failures += 1;
-        if run.first_failure.is_empty() {
-            run.first_failure = format_failure(problem, failure_text);
-        }
+    let index = draft.inputs.stage_of(run, &problem.name, draft.state.members.get(&problem.name));
+    let Some(run) = draft.run_mut(kind) else { return };
+    let worst_before = run.worst_stage().name.clone();
+    if let Some(stage) = run.stages.get_mut(index) {
+        stage.failures += 1;
+    }
+    if run.first_failure.is_empty() || run.worst_stage().name != worst_before {
+        run.first_failure = format_failure(problem, failure_text);
     }
 }
 
@@ -114,14 +117,20 @@ fn strip_log_hint(cause: &str) -> String {
 
 /// Returns the cause if the run must fail because of member failures.
 fn failure_budget_violation(draft: &mut Draft<'_>) -> Option<String> {
-    let failed = draft.tally(CampaignKind::Latest)?.rollback_count();
-    let started = draft.state.started_members().len();
+    let index = draft.active_run()?.stage_index;
+    let failed = draft.tally(CampaignKind::Latest)?.stage(index).failed;
     let run = draft.active_run()?;
-    if run.failures > run.limits.failures {
+    if run.exceeds_budget() {
         return Some(run.describe_member_failures());
     }
-    let all_failed = started > 0 && failed == started;
-    all_failed.then(|| format!("{} failed and no other cluster was updated", format::clusters(failed)))
+    let all_failed = failed > 0 && failed == run.stage().started;
+    all_failed.then(|| {
+        format!(
+            "{} failed and no other cluster{} was updated",
+            format::clusters(failed),
+            format::in_stage(run.stage_name())
+        )
+    })
 }
 
 /// Fails the run if its gate has failed. With scope `Member`, the members whose own measurements failed roll back (rule
@@ -170,6 +179,7 @@ fn fail_run(draft: &mut Draft<'_>, reason: &'static str, cause: &str) {
     let Some(run) = draft.active_run_mut() else { return };
     run.failure.message = format::truncate_middle(cause, format::MAX_MESSAGE_CHARS / 2);
     let (number, revision, scope) = (run.number, run.revision.clone(), run.strategy.failure_rules.scope);
+    let stage = format::in_stage(run.stage_name());
     let (phase, reason, effect) = match scope {
         RollbackScope::Fleet => {
             (RunPhase::RollingBack, "RollbackStarted", "All updated clusters are being rolled back")
@@ -180,6 +190,6 @@ fn fail_run(draft: &mut Draft<'_>, reason: &'static str, cause: &str) {
     };
     stop_and_quarantine(draft, phase);
     let short_revision = revision.short();
-    let message = format!("Run {number} failed: {cause}. {effect}. Revision {short_revision} is quarantined.");
+    let message = format!("Run {number} failed{stage}: {cause}. {effect}. Revision {short_revision} is quarantined.");
     draft.emit_event(EventKind::Warning, reason, &message);
 }

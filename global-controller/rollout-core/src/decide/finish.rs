@@ -38,8 +38,14 @@ pub(super) fn finish_decision(mut draft: Draft<'_>, state_before: &RolloutState)
     } else {
         update_holds_and_alerts(&mut draft);
     }
-    let missing_hold_ends_at = missing_hold_end(&draft.state.header).filter(|at| *at > draft.inputs.now);
-    let wake_at = next_decision_time(&mut draft).into_iter().chain(missing_hold_ends_at).min();
+    let header = &draft.state.header;
+    let timers = [
+        missing_hold_end(header),
+        header.prerequisites.as_ref().map(|recorded| recorded.not_before),
+        draft.state.run_in_window().and_then(|run| run.gating.window_ends_at),
+        next_decision_time(&mut draft),
+    ];
+    let wake_at = timers.into_iter().flatten().filter(|at| *at > draft.inputs.now).min();
     let tallies = draft.take_tallies();
     let Draft {
         mut state,

@@ -7,24 +7,24 @@ use super::timer;
 use crate::analysis::GateEvaluation;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::progress::tally::MemberCategory;
-use crate::{Gate, Rollout, RunPhase};
+
+use crate::{Run, RunPhase};
 
 /// Syncs the gate with the spec. A change restarts the current pause or soak in full.
 ///
 /// Defaults from the controller configuration are fixed when the run starts, or when they first become available (rules
 /// 1 and 26).
-pub(super) fn sync_gate(draft: &mut Draft<'_>, rollout: &Rollout) {
-    let (settings, analysis) = (&draft.inputs.gates, rollout.analysis.as_ref());
-    let Some(run) = draft.active_run_mut() else { return };
-    run.gating.defaults = settings.refresh_defaults(run.gating.defaults.take(), analysis);
-    let desired_gate = Gate::of(analysis, &run.payload, run.gating.defaults.as_ref());
+pub(super) fn sync_gate(draft: &mut Draft<'_>) {
+    let settings = &draft.inputs.gates;
+    let can_fail = |run: &&mut Run| (run.is_progressing() && !run.restoring) || run.gating.window_ends_at.is_some();
+    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(can_fail) else { return };
+    run.gating.defaults = Some(settings.defaults(run.gating.defaults.take(), run.pipeline.needs_source()));
+    let desired_gate = run.build_gate(&run.pipeline, run.stage_index);
     if run.gating.gate == desired_gate {
         return restart_after_degradation(draft);
     }
     run.gating.gate = desired_gate;
-    // Member categories depend on the gate's placeholders.
-    drop(draft.take_tallies());
+    draft.clear_tallies();
     restart_gate(draft, "GateChanged", "Pause restarted: the analysis changed");
 }
 
@@ -43,10 +43,11 @@ fn restart_after_degradation(draft: &mut Draft<'_>) {
 
 /// Restarts the current pause or soak in full, and the background analysis, discarding all measurements.
 pub(super) fn restart_gate(draft: &mut Draft<'_>, reason: &'static str, message: &str) {
-    let healthy_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.count(MemberCategory::Healthy));
+    let stage = draft.state.run().map_or(0, |run| run.stage_index);
+    let healthy_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.stage(stage).healthy);
     let now = draft.inputs.now;
     let Some(run) = draft.active_run_mut() else { return };
-    run.start_background(now);
+    run.gating.background_since = now;
     let (is_last_step, pause_seconds) = (run.is_past_steps(), run.pause_seconds());
     let is_gate_active = matches!(run.phase, RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_));
     if is_gate_active && pause_seconds > 0 {

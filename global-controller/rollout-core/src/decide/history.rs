@@ -26,6 +26,9 @@ pub(super) fn update_history(state: &mut RolloutState, before: &RolloutState, hi
             history.record_start(run, generation);
         }
         close_superseded_runs(history, before.run(), run);
+        if let Some(entry) = history.runs.last_mut().filter(|_| run.expedited_by.is_some()) {
+            entry.expedited_by.clone_from(&run.expedited_by);
+        }
         let (outcome, finished_at) = (outcome_of(run), run.finished_at);
         // A run that failed with `rollback.scope: Member` keeps its outcome when a revert rolls it back.
         let is_final = |recorded| recorded == Some(RunOutcome::Failed) && run.is_rolled_back();
@@ -84,7 +87,7 @@ fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
                 0 => String::new(),
                 count => format!("; {count} deferred"),
             };
-            let no_change_prefix = if run.changed_members || run.failures > 0 { "" } else { "nothing to do: " };
+            let no_change_prefix = if run.changed_members || run.failures() > 0 { "" } else { "nothing to do: " };
             format!("{no_change_prefix}{} healthy{partial}{tolerated}{pending}{skipped}", format::clusters(on_revision))
         }
         RunPhase::RolledBack => run.describe_failure(),
@@ -101,17 +104,20 @@ fn end_reason(state: &RolloutState, latest: &Campaign) -> String {
 /// Two of those operations are reserved for payloads that can become unreferenced without pruning: the previously
 /// accepted one, and that of a replaced history entry.
 ///
-/// The last accepted run is retained regardless of age, because members may still need to catch up to it.
+/// The last accepted run is retained regardless of age, because members may still need to catch up to it. So is the one
+/// before it, while a rollback can make it the accepted run again.
 fn prune_old_runs(state: &mut RolloutState, before: &RolloutState, history_limit: usize) -> bool {
     let RolloutState { history, header, .. } = state;
     let stored_payloads = &before.history.payloads;
     let added_payloads = history.payloads.keys().filter(|revision| !stored_payloads.contains_key(*revision)).count();
     let capacity = MAX_PAYLOADS_PER_DECISION.saturating_sub(added_payloads + 2);
     let surplus = history.runs.len().saturating_sub(history_limit.min(MAX_PAST_RUNS) + 1);
-    let accepted_run = header.accepted_revision.as_ref().and_then(|revision| history.last_success(revision));
-    let accepted_run = accepted_run.map(|entry| entry.number);
+    let previous_revision = header.last_success.as_ref().and_then(|success| success.previous_revision.as_ref());
+    let accepted = header.accepted_revision.iter().chain(previous_revision);
+    let accepted_runs: Vec<i64> =
+        accepted.filter_map(|revision| Some(history.last_success(revision)?.number)).collect();
     let old_runs =
-        history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| Some(*number) != accepted_run);
+        history.runs.iter().take(surplus).map(|entry| entry.number).filter(|number| !accepted_runs.contains(number));
     let old_runs: BTreeSet<i64> = old_runs.collect();
     let pruned_runs: BTreeSet<i64> = old_runs.iter().copied().take(capacity).collect();
     history.runs.retain(|entry| !pruned_runs.contains(&entry.number));

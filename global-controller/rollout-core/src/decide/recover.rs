@@ -14,7 +14,7 @@ use crate::planning::catch_up::catch_up_after_failure;
 use crate::recovery::hub::missing_hold_end;
 use crate::recovery::{
     AdoptedMember, add_to_catch_up, adopt_member, adopt_state, belongs_to_run, is_outdated, mark_started,
-    needs_adoption, update_failure_count,
+    needs_adoption, update_counts,
 };
 use crate::{Claim, Recovery, RunPhase, SeenSpec, Target, detect_hub_restore, is_missing};
 
@@ -104,6 +104,9 @@ pub(super) fn adopt_after_store_loss(draft: &mut Draft<'_>) -> bool {
             forget_outdated_member(draft, recovery, name);
         }
     }
+    if draft.has_more {
+        update_counts(&mut draft.state, draft.inputs);
+    }
     draft.has_more
 }
 
@@ -130,18 +133,22 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     }
     draft.push_command(Command::DeleteUpload { member: name.to_owned() });
     let accepted_run = catch_up_after_failure(&draft.state).map(|campaign| campaign.run);
-    let Some(AdoptedMember { record, assignment: reissued }) =
+    let Some(AdoptedMember { mut record, assignment: reissued }) =
         adopt_member(assignment, &draft.state, accepted_run.as_ref(), draft.inputs.now)
     else {
         return;
     };
+    let run = draft.state.run().filter(|run| run.number == record.run && !run.pipeline.stages.is_empty());
+    if let Some(run) = run.filter(|_| record.phase.is_assigned() || record.phase.is_rollback_assigned()) {
+        record.stage = Some(run.stage_at(draft.inputs.stage_of(run, name, None)).name.clone());
+    }
     let previous_record = draft.state.members.get(name).cloned();
     draft.set_record(name, record);
     if draft.state.run().is_some_and(|run| belongs_to_run(assignment, run)) {
         mark_started(&mut draft.state, name);
     }
     add_to_catch_up(&mut draft.state, name, assignment, previous_record.as_ref());
-    update_failure_count(&mut draft.state);
+
     // For manifests the objects are not known yet. Their claims are taken as usual, together with the payload.
     if let Some(workload) = &assignment.spec.workload {
         claim_target(draft, name, &Target::of_assigned(workload));

@@ -8,13 +8,13 @@
 //! A rollback restores each member's previous state, which need not be the accepted revision. The restoring run
 //! therefore confirms the revision on every member.
 
-use crds::{FailureTolerance, IntOrPercent, RollbackMode};
+use crds::{FailureTolerance, RollbackMode};
 
 use super::build_assignment::has_run_content;
 use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::planning::waves::raise_limits;
+
 use crate::progress::reports::current_report;
 use crate::{Campaign, FailureRules, MemberPhase, Payload, RollbackCheck, Rollout, Run, RunPhase, Strategy};
 
@@ -73,29 +73,35 @@ pub(super) fn restoring_campaign(
     }
     let mut run = Run {
         restoring: true,
-        step: rollout.steps.len(),
+
         changed_members: true,
         rollback_check: RollbackCheck::Waived,
         strategy: Strategy::of(rollout),
         ..Run::new(draft.state.header.runs_started + 1, payload.clone(), draft.inputs.now)
     };
-    (run.strategy.failure_rules, run.strategy.max_concurrency) = limits_for(&run, rollout);
+    run.strategy.failure_rules = failure_rules_for(&run, rollout);
+    run.set_pipeline(&rollout.pipeline, |_| false);
+    if let Some(last) = rollout.pipeline.stages.last() {
+        (run.strategy.steps, run.strategy.soak_seconds, run.step) =
+            (last.steps.clone(), last.soak_seconds, last.steps.len());
+    }
     let (mut ordered, others): (Vec<String>, Vec<String>) =
         members.iter().cloned().partition(|name| has_run_content(draft, &run, name));
     let wave_end = ordered.len();
     ordered.extend(others);
-    raise_limits(&mut run, wave_end);
-    (wave_end > 0).then(|| Campaign { wave_end, ..Campaign::new(run, ordered) })
+    let mut campaign = Campaign { wave_end, ..Campaign::new(run, ordered) };
+    campaign.count_stages(&draft.state.members, draft.inputs);
+    campaign.run.open_accepted_stages(&draft.state.header.accepted_stages);
+    (wave_end > 0).then_some(campaign)
 }
 
-/// Returns the failure rules and `maxConcurrency` of a run.
+/// Returns the failure rules of a run.
 ///
-/// A restoring run is as fast as a rollback. It waits for an unhealthy member instead of failing, because there is no
-/// better state to roll back to, and a failure would quarantine the accepted revision.
-pub(super) fn limits_for(run: &Run, rollout: &Rollout) -> (FailureRules, IntOrPercent) {
+/// A restoring run waits for an unhealthy member instead of failing, because there is no better state to roll back to,
+/// and a failure would quarantine the accepted revision.
+pub(super) fn failure_rules_for(run: &Run, rollout: &Rollout) -> FailureRules {
     if !run.is_restoring() {
-        return (rollout.failures, rollout.max_concurrency);
+        return rollout.failures;
     }
-    let rules = FailureRules { mode: RollbackMode::Manual, tolerance: FailureTolerance::Soft, ..rollout.failures };
-    (rules, rules.rollback_concurrency)
+    FailureRules { mode: RollbackMode::Manual, tolerance: FailureTolerance::Soft, ..rollout.failures }
 }

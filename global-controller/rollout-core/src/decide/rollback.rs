@@ -163,8 +163,8 @@ fn halt_finishing_run(draft: &mut Draft<'_>) {
     let message = format!(
         "Run {} ended: {} failed, {} allowed. Revision {} is quarantined but still runs on {}.",
         run.number,
-        format::clusters(run.failures),
-        run.limits.failures,
+        format::clusters(run.worst_stage().failures),
+        run.worst_stage().failure_limit,
         run.revision.short(),
         format::clusters(assigned_count)
     );

@@ -11,8 +11,8 @@ use super::draft::Draft;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::planning::selection::JoinPolicy;
-use crate::planning::waves::{current_weight, wave_end};
+
+use crate::planning::waves::step_size;
 use crate::progress::reports::{current_report, member_problem};
 use crate::{MemberPhase, MemberProblem, Rollout, Run, RunPhase, UpdateStatus};
 
@@ -26,13 +26,13 @@ pub(super) struct SelectedMembers {
 
 /// Skips members that were observed to lack the workload.
 ///
-/// If `join_policy` is `Open`, also returns skipped members to the plan: those that now have the workload, or all of
+/// Also returns the skipped members that `may_join` to the plan: those that now have the workload, or all of
 /// them if `ifMissing` is no longer `Skip`.
 pub(super) fn apply_skips(
     draft: &mut Draft<'_>,
     rollout: &Rollout,
     desired_members: &[String],
-    join_policy: JoinPolicy,
+    may_join: impl Fn(&str) -> bool,
 ) -> SelectedMembers {
     let all_members = || SelectedMembers { members: desired_members.to_vec(), skipped: Vec::new() };
     let skips_missing_workloads =
@@ -43,8 +43,7 @@ pub(super) fn apply_skips(
         return all_members();
     };
     let skipped = if skips_missing_workloads { skip_members_without_workload(draft, &run) } else { Vec::new() };
-    for name in desired_members.iter().filter(|name| join_policy == JoinPolicy::Open && already_skipped.contains(*name))
-    {
+    for name in desired_members.iter().filter(|name| already_skipped.contains(*name) && may_join(name)) {
         if (!skips_missing_workloads || has_workload(draft, &run, name)) && draft.reserve_member(name) {
             draft.update_record(CampaignKind::Latest, name, |record| record.phase = MemberPhase::Planned);
         }
@@ -56,22 +55,28 @@ pub(super) fn apply_skips(
     }
 }
 
-/// Returns whether any of these members is skipped but now has the workload.
-pub(super) fn has_skipped_member_with_workload(draft: &Draft<'_>, desired_members: &[String]) -> bool {
+/// Returns whether any of these members is skipped, but now has the workload and may join its stage.
+pub(super) fn can_skipped_member_join(draft: &Draft<'_>, desired_members: &[String]) -> bool {
     let Some(run) = draft.state.run() else { return false };
     let is_skipped = |name: &String| draft.state.phase_of(name) == MemberPhase::Skipped;
-    desired_members.iter().any(|name| is_skipped(name) && has_workload(draft, run, name))
+    desired_members.iter().any(|name| {
+        is_skipped(name)
+            && has_workload(draft, run, name)
+            && run.accepts_members(draft.inputs.stage_of(run, name, None))
+    })
 }
 
 /// Refills a wave that lost skipped members before they were updated.
 ///
 /// The wave grows to cover the step's weight of the remaining members, but not beyond its previous size. Members that
 /// joined since then belong to the next wave.
-pub(super) fn refill_wave(draft: &mut Draft<'_>, previous_end: usize, skipped: &[MemberProblem]) {
-    let Some(latest) = draft.state.latest.as_mut().filter(|_| !skipped.is_empty()) else { return };
+pub(super) fn refill_wave(draft: &mut Draft<'_>, previous_size: usize, skipped: &[MemberProblem]) {
+    let inputs = draft.inputs;
+    let Some((latest, records)) = draft.campaign_mut(CampaignKind::Latest).filter(|_| !skipped.is_empty()) else {
+        return;
+    };
     if latest.run.phase == RunPhase::Updating && !latest.run.restoring {
-        let end = wave_end(current_weight(&latest.run), latest.members.len(), latest.wave_end);
-        latest.wave_end = end.min(previous_end).max(latest.wave_end);
+        latest.grow_stage(step_size(&latest.run).min(previous_size), records, inputs);
     }
     let (started, remaining) = (latest.wave_end, latest.members.len());
     let reports: Vec<String> = skipped.iter().map(MemberProblem::format_with_report).collect();

@@ -8,25 +8,23 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use crds::{OnDrift, PreviousState, ReportOutcome};
 
-use super::advance::{start_step, start_step_with_min_members};
 use super::claims::ClaimedMembers;
 use super::draft::Draft;
-use super::{claims, gate, revert, skip, timer};
+use super::stages::start_step;
+use super::{claims, gate, replan, revert, start, timer};
 use crate::analysis::missing_source;
-use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::planning::approvals::{Position, has_irreplaceable_member, order_canaries_first};
 use crate::planning::catch_up::catch_up_after_failure;
-use crate::planning::selection::JoinPolicy;
-use crate::planning::waves::{concurrency_limit, current_weight, resolve_budget};
-use crate::{
-    Campaign, Clock, Gate, GateProgress, GateSettings, MemberPhase, MemberSelection, Millis, Payload, Rollout, Run,
-    RunPhase, Step, Strategy,
-};
+use crate::planning::dependencies::dependency_wait;
+use crate::planning::stages::needs_extending_run;
+use crate::planning::waves::current_weight;
+use crate::{Campaign, Clock, MemberPhase, MemberSelection, Payload, Rollout, Run, RunPhase, Step};
 
 /// Starts a run if the payload is new and nothing blocks it, and otherwise syncs the latest run with the spec. Returns
 /// the selected members that the rollout has claimed.
@@ -34,38 +32,48 @@ use crate::{
 /// A rollback in progress finishes first, and a quarantined payload never starts a run.
 pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) -> ClaimedMembers {
     revert::roll_back_if_reverted(draft, rollout);
-    let new_payload = rollout.payload.as_ref().filter(|payload| needs_new_run(draft, payload));
+    start::track_newest_revision(draft, rollout);
+    let inputs = draft.inputs;
+    let new_payload = rollout
+        .payload
+        .as_ref()
+        .filter(|payload| needs_new_run(draft, payload) && dependency_wait(&draft.state, rollout, inputs).is_none());
     let claimed_members = claims::acquire_claims(draft, rollout, selection, new_payload.is_some());
-    if let Some(payload) = new_payload {
+    let extends = needs_extending_run(&draft.state, rollout, &claimed_members.members, inputs);
+    if let Some(payload) = new_payload.or(rollout.payload.as_ref().filter(|_| extends)) {
         // Starting while claims are still to be taken would exclude those members.
         let has_all_claims = !claimed_members.members.is_empty() && !draft.has_more;
         let restoring = revert::restoring_campaign(draft, rollout, payload, &claimed_members.members);
         let has_metric_source = restoring.is_some() || missing_source(rollout, &draft.inputs.gates).is_none();
         let claimed: BTreeSet<&String> = claimed_members.members.iter().collect();
         let has_all_members = selection.missing.is_empty()
-            && !has_irreplaceable_member(&draft.state, rollout, &selection.members, |name| !claimed.contains(name));
+            && !has_irreplaceable_member(&draft.state, rollout, &selection.members, inputs, |name| {
+                !claimed.contains(name)
+            });
         if has_all_members && has_all_claims && has_metric_source && draft.inputs.hub_fresh {
-            let campaign = restoring.unwrap_or_else(|| new_campaign(draft, rollout, payload, &claimed_members.members));
-            start_run(draft, rollout, campaign);
+            let campaign = restoring
+                .unwrap_or_else(|| start::new_campaign(draft, rollout, payload, &claimed_members.members, extends));
+            start::start_run(draft, rollout, campaign);
             return claimed_members;
         }
     }
     restore_payload(draft, rollout);
-    let members = order_canaries_first(&draft.state, rollout, eligible_members(draft, selection, &claimed_members));
-    sync_membership(draft, rollout, &members);
+    let members =
+        order_canaries_first(&draft.state, rollout, eligible_members(draft, selection, &claimed_members), inputs);
+    sync_pipeline(draft, CampaignKind::Latest, rollout);
+    replan::sync_membership(draft, rollout, &members);
     sync_spec(draft, rollout);
+    draft.has_more |= !extends && needs_extending_run(&draft.state, rollout, &claimed_members.members, inputs);
     claimed_members
 }
 
 /// Syncs the latest run with the spec, assuming that its membership is unchanged.
 pub(super) fn sync_spec(draft: &mut Draft<'_>, rollout: &Rollout) {
     sync_limits(draft, CampaignKind::Latest, rollout);
-    if !draft.state.run().is_some_and(Run::is_restoring) {
-        gate::sync_gate(draft, rollout);
-    }
+    gate::sync_gate(draft);
     sync_paused(draft, rollout.paused);
     timer::set_timer_stopped(draft, rollout.paused);
-    sync_steps(draft, rollout);
+    sync_steps(draft);
 }
 
 /// Returns the members that may be in the plan: the claimed ones, and planned ones on which another rollout holds a
@@ -97,109 +105,6 @@ fn needs_new_run(draft: &Draft<'_>, payload: &Payload) -> bool {
     draft.state.run().is_none_or(must_be_replaced) && !draft.state.header.quarantine.contains(&payload.revision)
 }
 
-fn new_campaign(draft: &Draft<'_>, rollout: &Rollout, payload: &Payload, members: &[String]) -> Campaign {
-    let mut run = new_run(draft.state.header.runs_started + 1, rollout, payload, &draft.inputs.gates, draft.inputs.now);
-    run.start_background(draft.inputs.now);
-    run.gating.skips_preflight = draft.state.header.accepted_revision.as_ref() == Some(&run.revision);
-    Campaign::new(run, order_canaries_first(&draft.state, rollout, members.to_vec()))
-}
-
-fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: Campaign) {
-    if let Some(unsettled) = draft.state.run().filter(|run| run.number > draft.state.header.settled_run) {
-        campaign.run.orphaned_clusters.clone_from(&unsettled.orphaned_clusters);
-    }
-    let (number, revision, is_restoring) = (campaign.run.number, campaign.run.revision.clone(), campaign.run.restoring);
-    if let Some(superseded_run) = draft.active_run() {
-        let message = format!(
-            "Run {} (revision {}) superseded by run {number} (revision {})",
-            superseded_run.number,
-            superseded_run.revision.short(),
-            revision.short()
-        );
-        draft.emit_event(EventKind::Normal, "Superseded", &message);
-    }
-    let total = format::clusters(campaign.members.len());
-    draft.state.header.runs_started = number;
-    draft.state.header.epoch = draft.inputs.recovery.as_ref().map_or(0, |recovery| recovery.epoch);
-    draft.state.history.record_start(&campaign.run, rollout.generation);
-    draft.state.latest = Some(campaign);
-    draft.state.catch_up = None;
-    if is_restoring {
-        let message = format!("Run {number} started: confirming accepted revision {} on {total}", revision.short());
-        return draft.emit_event(EventKind::Normal, "RunStarted", &message);
-    }
-    let message = format!("Run {number} started: updating {total} to revision {}", revision.short());
-    draft.emit_event(EventKind::Normal, "RunStarted", &message);
-    start_step(draft);
-}
-
-/// Creates a run in which no step has started.
-pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: &GateSettings, now: Millis) -> Run {
-    let gate_defaults = gates.defaults(rollout.analysis.as_ref());
-    let gate = Gate::of(rollout.analysis.as_ref(), &payload.content, gate_defaults.as_ref());
-    Run {
-        strategy: Strategy::of(rollout),
-        gating: GateProgress { defaults: gate_defaults, gate, ..GateProgress::default() },
-        ..Run::new(number, payload.clone(), now)
-    }
-}
-
-/// Adds and removes members. If all updated members have left, the step restarts with the next members in order,
-/// because evidence from the departed members says nothing about the others.
-fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired: &[String]) {
-    let Some(latest) = &draft.state.latest else { return };
-    let (is_progressing, previous_end) = (latest.run.is_progressing(), latest.wave_end);
-    // The revision of a successful run is the accepted one, even if a newer revision is waiting to start.
-    let may_join = (is_progressing && !latest.run.is_past_steps()) || latest.run.phase == RunPhase::Succeeded;
-    let join_policy = if may_join { JoinPolicy::Open } else { JoinPolicy::Closed };
-    let skip::SelectedMembers { members, skipped } = skip::apply_skips(draft, rollout, desired, join_policy);
-    let members = with_pending_leavers(draft, &members);
-    let (records, Some(latest)) = (draft.state.members.clone(), draft.state.latest.as_mut()) else { return };
-    let plan = latest.replanned(&members, join_policy);
-    // `plan` is `(members, number of members in started waves)`. The started waves provide no evidence about the
-    // revision if members left them and all remaining ones failed and were assigned a rollback.
-    let started = plan.0.get(..plan.1).unwrap_or_default();
-    let evidence_lost =
-        plan.1 < previous_end && started.iter().all(|name| latest.phase_of(&records, name).is_rollback_assigned());
-    if !is_progressing || (plan.1 > 0 && !evidence_lost) {
-        latest.set_plan(plan);
-        return skip::refill_wave(draft, previous_end, &skipped);
-    }
-    let min_members = plan.1 + 1;
-    latest.set_plan(plan);
-    let plan = latest.replanned(&members, JoinPolicy::Open);
-    latest.set_plan(plan);
-    latest.run.phase = RunPhase::Updating;
-    latest.run.step = if latest.run.is_past_steps() { 0 } else { latest.run.step };
-    // No member that ran the revision before is left, so the others need the steps.
-    if latest.run.restoring {
-        let payload = Payload { revision: latest.run.revision.clone(), content: latest.run.payload.clone() };
-        latest.run = new_run(latest.run.number, rollout, &payload, &draft.inputs.gates, latest.run.started_at);
-        latest.run.start_background(draft.inputs.now);
-    }
-    let is_empty = latest.members.is_empty();
-    skip::refill_wave(draft, 0, &skipped);
-    if !is_empty {
-        start_step_with_min_members(draft, min_members);
-    }
-    // The run may now be at a step that skipped members can join.
-    draft.has_more |= skip::has_skipped_member_with_workload(draft, desired);
-}
-
-/// Returns the desired members, followed by departed members whose withdrawal must wait for a later decision.
-///
-/// Those members keep their position until then. Otherwise a member that rejoined in between would be outside the
-/// started waves while still holding an assignment from an earlier wave.
-fn with_pending_leavers(draft: &mut Draft<'_>, desired: &[String]) -> Vec<String> {
-    let remaining: BTreeSet<&str> = desired.iter().map(String::as_str).collect();
-    let has_assignment =
-        |name: &String| !matches!(draft.state.phase_of(name), MemberPhase::Planned | MemberPhase::Withdrawing);
-    let is_leaving = |name: &&String| !remaining.contains(name.as_str()) && has_assignment(name);
-    let leavers: Vec<String> = draft.state.started_members().iter().filter(is_leaving).cloned().collect();
-    let pending = leavers.into_iter().filter(|name| !draft.reserve_member(name));
-    desired.iter().cloned().chain(pending).collect()
-}
-
 /// Records that a user paused or resumed the run.
 fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
     let Some(run) = draft.active_run_mut().filter(|run| run.strategy.paused != paused) else { return };
@@ -212,42 +117,52 @@ fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
     draft.emit_event(EventKind::Normal, reason, message);
 }
 
-/// Syncs the limits, the failure rules and the drift policy. Changes apply immediately, including to a rollback or
-/// catch-up.
+/// Syncs the stages, their limits and their analysis. A rollback window keeps them once the spec has another revision.
+fn sync_pipeline(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
+    let now = draft.inputs.now;
+    let Some((Campaign { run, .. }, records)) = draft.campaign_mut(kind) else { return };
+    let is_pinned = run.gating.window_ends_at.is_some() && rollout.newest_revision() != Some(&run.revision);
+    if is_pinned || !run.evaluates_members() || run.pipeline == rollout.pipeline {
+        return;
+    }
+    let in_run = records.values().filter(|record| record.run == run.number);
+    let updated: BTreeSet<&str> = in_run.filter_map(|record| record.stage.as_deref()).collect();
+    if updated.iter().any(|stage| run.pipeline.analysis_of(stage) != rollout.pipeline.analysis_of(stage)) {
+        run.gating.background_since = now;
+    }
+    run.set_pipeline(&rollout.pipeline, |stage| updated.contains(stage));
+    draft.clear_tallies();
+}
+
+/// Syncs the failure rules and the drift policy. Changes apply immediately, including to a rollback or catch-up.
 fn sync_limits(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
     let Some(Campaign { run, wave_end, .. }) = draft.state.campaign_mut(kind) else { return };
     if run.is_finished() && run.phase != RunPhase::Succeeded {
         return;
     }
-    if run.strategy.failure_rules.max_failures != rollout.failures.max_failures {
-        run.limits.failures = resolve_budget(rollout.failures.max_failures, *wave_end);
-    }
     if run.strategy.failure_rules.max_unreachable != rollout.failures.max_unreachable {
-        run.limits.unreachable = resolve_budget(rollout.failures.max_unreachable, *wave_end);
+        run.limits.unreachable = rollout.failures.max_unreachable.resolve_floor(*wave_end);
         run.limits.unreachable_peak = run.limits.unreachable_peak.max(run.limits.unreachable);
     }
-    let (failure_rules, max_concurrency) = revert::limits_for(run, rollout);
-    if run.strategy.max_concurrency != max_concurrency {
-        run.strategy.max_concurrency = max_concurrency;
-        run.limits.concurrency = concurrency_limit(max_concurrency, *wave_end);
-    }
-    run.strategy.failure_rules = failure_rules;
+    run.strategy.failure_rules = revert::failure_rules_for(run, rollout);
     run.strategy.on_drift = rollout.on_drift;
     run.strategy.on_conflict = rollout.on_conflict;
 }
 
 /// Syncs the steps and the soak. Changes apply to the current run, but completed waves stay completed, and
 /// pending approvals stay pending.
-fn sync_steps(draft: &mut Draft<'_>, rollout: &Rollout) {
+fn sync_steps(draft: &mut Draft<'_>) {
     let Some(run) = draft.active_run_mut() else { return };
-    if run.strategy.soak_seconds != rollout.soak_seconds {
+    let pipeline = Arc::clone(&run.pipeline);
+    let Some(stage) = pipeline.stage(&run.stage().name) else { return };
+    if run.strategy.soak_seconds != stage.soak_seconds {
         if let RunPhase::Soaking(clock) = &mut run.phase {
-            shift_timer(clock, i64::from(rollout.soak_seconds) - i64::from(run.strategy.soak_seconds));
+            shift_timer(clock, i64::from(stage.soak_seconds) - i64::from(run.strategy.soak_seconds));
         }
-        run.strategy.soak_seconds = rollout.soak_seconds;
+        run.strategy.soak_seconds = stage.soak_seconds;
     }
-    let has_changed = run.strategy.steps.iter().filter(|step| !step.retained).ne(&rollout.steps);
-    if has_changed && move_to_steps(run, &rollout.steps).is_break() {
+    let has_changed = run.strategy.steps.iter().filter(|step| !step.retained).ne(&stage.steps);
+    if has_changed && move_to_steps(run, &stage.steps).is_break() {
         start_step(draft);
     }
 }
@@ -290,14 +205,16 @@ fn shift_timer(clock: &mut Clock, seconds: i64) {
 /// `claimed` are the selected members on which the rollout holds its claims.
 pub(super) fn sync_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]) -> bool {
     let Some(mut campaign) = catch_up_after_failure(&draft.state) else { return false };
-    sync_catch_up_membership(draft, &mut campaign, claimed);
+    let desired = sync_catch_up_membership(draft, &mut campaign, claimed);
     // Keep a catch-up that has failures even if it has no members left, because the failures of departed members still
     // count against the budget.
-    if campaign.members.is_empty() && campaign.run.failures == 0 {
+    if campaign.members.is_empty() && campaign.run.failures() == 0 {
         draft.state.catch_up = None;
         return false;
     }
     draft.state.catch_up = Some(campaign);
+    sync_pipeline(draft, CampaignKind::CatchUp, rollout);
+    replan::sync_stages(draft, CampaignKind::CatchUp, &desired);
     sync_limits(draft, CampaignKind::CatchUp, rollout);
     if let Some(run) = draft.run_mut(CampaignKind::CatchUp) {
         // The latest run failed, so drift is only reported once a member has converged (rule 22).
@@ -306,17 +223,16 @@ pub(super) fn sync_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &
     true
 }
 
-/// Adds the members that need the catch-up and removes departed ones.
+/// Adds the members that need the catch-up and removes departed ones. Returns the members in the order of the spec.
 ///
 /// Members that already have an assignment for the run count as started. They got it in the accepted run itself, or
 /// after the backup that the store was restored from.
-fn sync_catch_up_membership(draft: &Draft<'_>, campaign: &mut Campaign, claimed: &[String]) {
+fn sync_catch_up_membership(draft: &Draft<'_>, campaign: &mut Campaign, claimed: &[String]) -> Vec<String> {
     let catch_up_members: BTreeSet<&String> = campaign.members.iter().collect();
     let belongs_in_catch_up =
         |name: &&String| catch_up_members.contains(name) || needs_accepted_revision(draft, &campaign.run, name);
     let desired: Vec<String> = claimed.iter().filter(belongs_in_catch_up).cloned().collect();
-    let plan = campaign.replanned(&desired, JoinPolicy::Open);
-    campaign.set_plan(plan);
+    campaign.replan(&desired, |_| true);
     let has_assignment = |name: &&String| {
         let phase = campaign.phase_of(&draft.state.members, name);
         phase.is_assigned() || phase == MemberPhase::Observing
@@ -324,6 +240,7 @@ fn sync_catch_up_membership(draft: &Draft<'_>, campaign: &mut Campaign, claimed:
     for name in campaign.unstarted_members().iter().filter(has_assignment).cloned().collect::<Vec<_>>() {
         campaign.mark_started(&name);
     }
+    desired
 }
 
 /// Returns whether any of the `claimed` members needs the catch-up and is not in it yet. This happens when a member is

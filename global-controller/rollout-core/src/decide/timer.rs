@@ -4,7 +4,7 @@
 use super::draft::Draft;
 use crate::common::format;
 use crate::model::decision::EventKind;
-use crate::{Clock, Millis, RunPhase};
+use crate::{Clock, Millis, Run, RunPhase};
 
 /// Returns whether the timer has expired.
 pub(super) fn is_expired(clock: Clock, now: Millis) -> bool {
@@ -23,7 +23,8 @@ pub(super) fn start_timer(draft: &mut Draft<'_>, is_last_step: bool, pause_secon
     }
     let (reason, label) = if is_last_step { ("SoakStarted", "Soak") } else { ("PauseStarted", "Pause") };
     let message = format!(
-        "{label} started with {} healthy: lasts {}, until {}",
+        "{label} started{} with {} healthy: lasts {}, until {}",
+        format::in_stage(draft.state.run().map_or("", Run::stage_name)),
         format::clusters(healthy_count),
         format::duration(i64::from(pause_seconds)),
         format::time(ends_at)

@@ -50,6 +50,9 @@ pub struct AlertKey {
     /// The run number and revision, or `None` if no run has started for the desired revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<(i64, Revision)>,
+    /// The name of the stage that `step` belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
     /// The 1-based step number, for alerts that are raised separately for each step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<usize>,

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{Content, IfMissing, Payload, Revision, RunOutcome};
+use crds::{IfMissing, Payload, Revision, RunOutcome};
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Run};
@@ -52,6 +52,9 @@ pub struct RunHistoryEntry {
     /// The human-readable reason for the outcome. Empty while the run is in progress.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// The user who expedited the run, followed by the reason (rule 59).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expedited_by: Option<String>,
 }
 
 impl History {
@@ -67,6 +70,7 @@ impl History {
             finished_at: None,
             outcome: None,
             reason: String::new(),
+            expedited_by: None,
         });
         self.record_payload(&run.revision, &run.payload);
     }
@@ -75,18 +79,12 @@ impl History {
     pub(crate) fn record_payload(&mut self, revision: &Revision, payload: &Payload) {
         if Revision::of(payload) == *revision && !self.payloads.contains_key(revision) {
             // `ifMissing` belongs to the spec, not to the revision.
-            let mut payload = payload.clone();
-            match &mut payload.content {
-                Content::Images(workload) => workload.if_missing = IfMissing::default(),
-                Content::Manifests(_) => {}
-                Content::Fields(fields) => fields.if_missing = IfMissing::default(),
-            }
-            self.payloads.insert(revision.clone(), payload);
+            self.payloads.insert(revision.clone(), payload.with_if_missing(IfMissing::default()));
         }
     }
 
     /// Returns the last successful run of this revision, if the history has one.
-    pub(crate) fn last_success(&self, revision: &Revision) -> Option<&RunHistoryEntry> {
+    pub fn last_success(&self, revision: &Revision) -> Option<&RunHistoryEntry> {
         let is_success =
             |entry: &&RunHistoryEntry| entry.outcome == Some(RunOutcome::Succeeded) && entry.revision == *revision;
         self.runs.iter().rev().find(is_success)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::{Dependencies, Millis};
 
 /// The state of the hub, other than the rollout object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ pub struct HubInfo {
     /// The member that represents the hub, if the rollout's objects are on the hub. Its agent acts for all members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<HubMember>,
+    /// The state of the rollouts in `dependsOn`.
+    #[serde(default, skip_serializing_if = "Dependencies::is_empty")]
+    pub dependencies: Dependencies,
 }
 
 /// The member that represents the hub itself.

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::hub::{MemberInfo, Reachability};
 use crate::{
-    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberPhase, Millis, Problem, ReceivedAlerts, Rollout, Run, Samples,
+    ActionInfo, Claims, GateSettings, HubInfo, Map, MemberPhase, MemberRecord, Millis, Problem, ReceivedAlerts,
+    Rollout, Run, Samples,
 };
 
 /// The inputs of a decision about one rollout, other than its state.
@@ -197,6 +198,19 @@ impl Inputs {
         let desired = self.images_for(run, member);
         run.payload.workload().is_some()
             && desired.iter().all(|(container, image)| images.get(container) == Some(image))
+    }
+
+    /// Returns the index of a member's stage in a run: the stage that assigned it the revision, or else the first one
+    /// that matches it.
+    pub(crate) fn stage_of(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> usize {
+        if run.stages.len() <= 1 {
+            return 0;
+        }
+        let assigned_in = record.and_then(|record| record.in_run(run.number)?.stage.as_ref());
+        assigned_in.and_then(|name| run.stages.iter().position(|stage| stage.name == *name)).unwrap_or_else(|| {
+            let removed = run.stages.len().saturating_sub(run.pipeline.stages.len().max(1));
+            removed + run.pipeline.position_of(member, self.labels_of(member))
+        })
     }
 
     /// Returns a member's labels, which are empty if it has no `MemberCluster`.

@@ -20,6 +20,13 @@ pub struct MemberRecord {
     pub run: i64,
     /// The member's phase in that run.
     pub phase: MemberPhase,
+    /// The stage in which the member was assigned that run's revision. Later label changes do not move it (rule 55).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
+    /// The member's record from the last successful run, while a later run has only observed the member. A rollback of
+    /// the successful run needs its previous state (rule 57).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settled: Option<Box<Self>>,
     /// The member's state before its first update since the rollout last succeeded or was rolled back. A superseding
     /// run never overwrites it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -186,6 +193,11 @@ impl MemberRecord {
         self.updated != UpdateStatus::No && matches!(self.phase, MemberPhase::Applying { .. })
     }
 
+    /// Returns the member's record for run `number`, if it has one.
+    pub(crate) fn in_run(&self, number: i64) -> Option<&Self> {
+        [Some(self), self.settled.as_deref()].into_iter().flatten().find(|record| record.run == number)
+    }
+
     /// Discards the previous state, so that the next observation becomes the rollback target.
     pub(crate) fn forget_previous(&mut self) {
         (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
@@ -202,13 +214,20 @@ impl MemberRecord {
         if self.run == number {
             return;
         }
-        if self.run <= settled_run && !self.phase.has_pending_rollback() && !self.is_unproven() {
+        if let Some(settled) = self.settled.take_if(|settled| settled.run > settled_run) {
+            // The successful run is being rolled back.
+            *self = *settled;
+        } else if self.run <= settled_run && !self.phase.has_pending_rollback() && !self.is_unproven() {
+            if self.phase.is_assigned() {
+                self.settled = Some(Box::new(Self { settled: None, ..self.clone() }));
+            }
             self.forget_previous();
         } else if self.updated == UpdateStatus::Maybe {
             self.updated = UpdateStatus::Yes;
         }
         self.run = number;
         self.phase = MemberPhase::Planned;
+        self.stage = None;
         self.ready_since = None;
         self.stability = Stability::default();
         self.idle = false;

@@ -11,6 +11,7 @@ impl Run {
     /// Renders a query template for one member, or for all members.
     pub(crate) fn render_query(
         &self,
+        gate: &Gate,
         template: &Template,
         (inputs, member): (&Inputs, Option<&str>),
         window_seconds: i64,
@@ -29,15 +30,15 @@ impl Run {
         let query =
             template.render(PlaceholderValues { cluster, namespace, workload, revision, labels, window_seconds })?;
         // Batching is exact only in PromQL. MetricsQL, for example, treats a series without labels as a scalar.
-        let is_promql = |gate: &Gate| inputs.gates.is_promql_source(gate.query_language, &gate.source);
-        let member_pattern = query.member_pattern.filter(|_| self.gating.gate.as_ref().is_none_or(is_promql));
+        let is_promql = inputs.gates.is_promql_source(gate.query_language, &gate.source);
+        let member_pattern = query.member_pattern.filter(|_| is_promql);
         Ok(Query { member_pattern, ..query })
     }
 
-    /// Returns whether the run measures anything from the 0-based `step` on.
+    /// Returns whether the current stage measures anything from the 0-based `step` on.
     pub(crate) fn measures_from(&self, step: usize, gate: &Gate) -> bool {
         let has_pause = self.strategy.steps.iter().skip(step).any(|step| step.pause_seconds > 0);
-        has_pause || self.strategy.soak_seconds > 0 || gate.schedule.background
+        has_pause || self.strategy.soak_seconds > 0 || gate.schedule.background || self.expedited_by.is_some()
     }
 
     /// Returns the next step for a user if a placeholder has no value for a member that waits for the revision.
@@ -47,21 +48,21 @@ impl Run {
         record: Option<&MemberRecord>,
         inputs: &Inputs,
     ) -> Option<String> {
+        let index = inputs.stage_of(self, member, record);
         let gate = match self.phase {
             // Nothing delays the return of a changed member to the accepted revision.
             RunPhase::Succeeded if record.is_some_and(|record| record.updated != UpdateStatus::No) => return None,
             // The gate of a finished run no longer follows the spec, but correcting the spec must end the hold.
-            RunPhase::Succeeded => {
-                let analysis = inputs.desired.rollout()?.analysis.as_ref();
-                Cow::Owned(Gate::of(analysis, &self.payload, self.gating.defaults.as_ref())?)
-            }
-            _ if self.is_progressing() && !self.gating.skips_preflight => Cow::Borrowed(self.gating.gate.as_ref()?),
+            RunPhase::Succeeded => Cow::Owned(self.build_gate(&inputs.desired.rollout()?.pipeline, index)?),
+            _ if self.is_progressing() && !self.gating.skips_preflight => self.gate_of(index)?,
             _ => return None,
         };
-        gate.metrics.iter().filter(|_| self.measures_from(0, &gate)).find_map(|metric| {
+        let has_pause = self.pipeline.stage(&self.stage_at(index).name).is_some_and(|stage| stage.longest_pause() > 0);
+        gate.metrics.iter().filter(|_| has_pause || gate.schedule.background).find_map(|metric| {
             let scope = (metric.rule.is_comparison() || gate.is_per_member(metric)).then_some(member);
             let mut templates = metric.rule.templates().into_iter();
-            let unresolved = templates.find_map(|template| self.render_query(template, (inputs, scope), 1).err())?;
+            let unresolved =
+                templates.find_map(|template| self.render_query(&gate, template, (inputs, scope), 1).err())?;
             Some(format!("metric {} cannot be measured: {}", metric.name, unresolved.describe(member)))
         })
     }

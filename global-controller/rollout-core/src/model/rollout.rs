@@ -1,13 +1,14 @@
 //! The parsed and validated rollout that decisions use.
 
+use std::sync::Arc;
+
 use crds::{
-    Approval, ClusterSelector, FailureTolerance, IntOrPercent, OnDrift, Revision, RollbackMode, RollbackScope,
-    WaveOrder,
+    ClusterSelector, FailureTolerance, IntOrPercent, OnDrift, OnNewRevision, Revision, RollbackMode, RollbackScope,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
-use crate::{Analysis, Millis};
+use crate::{Millis, Pipeline};
 
 /// A validated rollout spec. Created only by [`crate::validate`], or deserialized from a record of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,19 +31,21 @@ pub struct Rollout {
     pub targets: Vec<String>,
     /// Selects additional members by label.
     pub selector: Option<ClusterSelector>,
-    /// The priority and failure domains that determine the update order.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order: Option<WaveOrder>,
-    /// The 1 to 32 explicit steps, with non-decreasing weights. Excludes the implicit final step.
-    pub steps: Vec<Step>,
-    /// The seconds for which the whole fleet must stay healthy at the end. Defaults to the longest pause.
-    pub soak_seconds: u32,
-    /// The maximum number of members updating at once.
-    pub max_concurrency: IntOrPercent,
+    /// The stages and their analysis.
+    pub pipeline: Arc<Pipeline>,
+    /// What happens when the payload changes during a run.
+    pub on_new_revision: OnNewRevision,
+    /// The revision of the spec while it is queued. `payload` and `pipeline` are then those of the current run (see
+    /// [`crate::RolloutState::effective_inputs`]).
+    #[serde(skip)]
+    pub queued: Option<Revision>,
+    /// The names of the rollouts that must succeed first. At most 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub depends_on: Vec<String>,
+    /// The seconds for which the analysis continues after a success.
+    pub window_seconds: u32,
     /// What counts as a failure, how many failures are tolerated, and how they are handled.
     pub failures: FailureRules,
-    /// The analysis for pauses and the soak. `None` uses the configured defaults.
-    pub analysis: Option<Analysis>,
     /// Whether a user has paused the rollout.
     pub paused: bool,
     /// How agents handle drift after a successful run.
@@ -92,8 +95,6 @@ pub struct FailureRules {
     /// The seconds for which a member must be continuously healthy to count as healthy. Less than the deadline.
     #[serde(default)]
     pub min_ready_seconds: i64,
-    /// The number of members that may fail before the run fails.
-    pub max_failures: IntOrPercent,
     /// With `Strict`, the number of updating members is limited to the remaining failure budget plus one.
     #[serde(default)]
     pub tolerance: FailureTolerance,
@@ -116,7 +117,7 @@ impl Default for FailureRules {
             progress_deadline_seconds: 600,
             unhealthy_grace_period_seconds: default_grace_period(),
             min_ready_seconds: 0,
-            max_failures: zero_members(),
+
             tolerance: FailureTolerance::Soft,
             max_unreachable: zero_members(),
             mode: RollbackMode::Automatic,
@@ -154,6 +155,11 @@ impl FailureRules {
 }
 
 impl Rollout {
+    /// Returns the revision of the spec, whether or not it is queued.
+    pub(crate) fn newest_revision(&self) -> Option<&Revision> {
+        self.queued.as_ref().or(self.payload.as_ref().map(|payload| &payload.revision))
+    }
+
     /// Returns a lowercase sentence that lists up to `max_names` excluded hooks, or `None` if there are none.
     pub(crate) fn describe_excluded_hooks(&self, max_names: usize) -> Option<String> {
         let names = format::list_bounded(&self.excluded_hooks, max_names);
@@ -162,7 +168,8 @@ impl Rollout {
 
     /// Returns whether the rollout can have a gate: its payload serves requests, or it defines an analysis.
     pub(crate) fn can_be_measured(&self) -> bool {
-        self.analysis.is_some() || self.payload.as_ref().is_none_or(|payload| payload.content.serves_requests())
+        self.pipeline.analyses().next().is_some()
+            || self.payload.as_ref().is_none_or(|payload| payload.content.serves_requests())
     }
 }
 
@@ -180,79 +187,6 @@ impl Payload {
     /// Creates a payload and computes its revision.
     pub fn new(content: crds::Payload) -> Self {
         Self { revision: Revision::of(&content), content }
-    }
-}
-
-/// One explicit step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Step {
-    /// The cumulative percentage of members.
-    pub weight: Weight,
-    /// The seconds to wait after all members of the step are healthy. With 0, the run continues immediately.
-    pub pause_seconds: u32,
-    /// The approval required after the pause. If `None`, the run continues automatically.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub approval: Option<Approval>,
-    /// Whether the step exists only in a run, because an edit removed an approval that the run still needed.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub retained: bool,
-}
-
-impl Step {
-    /// Returns the shortest pause after new members are updated, and the sum of all pauses, in seconds. Returns `None`
-    /// if nothing pauses. The soak counts as the shortest pause only if no step pauses.
-    pub(crate) fn pause_bounds(steps: &[Self], soak_seconds: u32) -> Option<(u32, u32)> {
-        // A step that repeats a weight adds no members.
-        let waves = steps.chunk_by(|step, next| step.weight == next.weight);
-        let pauses = waves.filter_map(|steps| steps.iter().map(|step| step.pause_seconds).find(|seconds| *seconds > 0));
-        let shortest = pauses.min().or((soak_seconds > 0).then_some(soak_seconds))?;
-        Some((shortest, steps.iter().map(|step| step.pause_seconds).fold(soak_seconds, u32::saturating_add)))
-    }
-}
-
-/// A cumulative percentage of members, from 1 to 100.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "i64", into = "i64")]
-pub struct Weight(u8);
-
-/// The error returned when a number is not a valid [`Weight`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid weight {0}: must be 1 to 100")]
-pub struct WeightError(i64);
-
-impl Weight {
-    /// The lowest weight.
-    pub const MIN: Self = Self(1);
-    /// All members. This is the weight of the implicit final step.
-    pub const FULL: Self = Self(100);
-
-    /// Returns the percentage, from 1 to 100.
-    pub fn percent(self) -> u8 {
-        self.0
-    }
-
-    /// Returns how many of `total` members a step of this weight covers: `ceil(weight × total / 100)`, which is at
-    /// least 1 unless `total` is 0.
-    pub fn of(self, total: usize) -> usize {
-        (total * usize::from(self.0)).div_ceil(100)
-    }
-}
-
-impl TryFrom<i64> for Weight {
-    type Error = WeightError;
-
-    fn try_from(percent: i64) -> Result<Self, WeightError> {
-        match u8::try_from(percent) {
-            Ok(valid @ 1..=100) => Ok(Self(valid)),
-            _ => Err(WeightError(percent)),
-        }
-    }
-}
-
-impl From<Weight> for i64 {
-    fn from(weight: Weight) -> Self {
-        Self::from(weight.0)
     }
 }
 

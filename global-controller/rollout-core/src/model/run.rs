@@ -1,14 +1,16 @@
 //! A run is one attempt to bring the fleet to a revision. It is stored as one flat record.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crds::{IntOrPercent, OnDrift, Revision};
+use crds::{OnDrift, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
     AssignmentPolicy, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis, OnConflict, Payload,
-    QueryEvidence, Rollout, Step, Weight,
+    Pipeline, QueryEvidence, Rollout, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -27,6 +29,13 @@ pub struct Run {
     /// The time at which the run ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Millis>,
+    /// The last seen stages and analysis from the spec.
+    pub pipeline: Arc<Pipeline>,
+    /// The progress in each stage: first the stages that were removed from the spec after they had updated a member,
+    /// and then those of `pipeline`.
+    pub stages: Vec<StageProgress>,
+    /// The index of the current stage in `stages`.
+    pub stage_index: usize,
     /// The 0-based index of the current step, or `steps.len()` after the explicit steps (see [`Run::is_past_steps`]).
     pub step: usize,
     /// The phase of the run within its step.
@@ -37,13 +46,19 @@ pub struct Run {
     /// The limits, resolved to numbers of members.
     #[serde(flatten)]
     pub limits: Limits,
-    /// The number of failures so far, including those of departed members and of the catch-up.
-    pub failures: usize,
-    /// A description of the first member failure, quoting its agent. May be empty.
+    /// A description of the first member failure in the stage with the worst failures, quoting its agent. May be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub first_failure: String,
-    /// The number of members whose catch-up wave started after the run succeeded.
+    /// The number of members whose catch-up wave started after the run or their stage succeeded.
     pub caught_up: usize,
+    /// Whether any member was assigned the revision.
+    pub has_assigned: bool,
+    /// Whether the run takes the accepted revision through stages that it had skipped (rule 55).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extending: bool,
+    /// The user who expedited the run, followed by the reason (rule 59).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expedited_by: Option<String>,
     /// Whether any member ran something else before this run. If none did, the run ends with `NothingToDo`.
     pub changed_members: bool,
     /// Whether members would be able to roll back the payload.
@@ -77,15 +92,14 @@ pub struct Run {
 }
 
 /// The last seen copy of the spec fields that a run follows, used to detect changes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Strategy {
-    /// The explicit steps: those of the spec, and any that are [retained](Step::retained) for a pending approval.
+    /// The explicit steps of the current stage, including any [retained](Step::retained) for a pending approval.
     pub steps: Vec<Step>,
-    /// The length of the soak, in seconds.
+    /// The length of the current stage's soak, in seconds.
     pub soak_seconds: u32,
-    /// The maximum number of members updating at once.
-    pub max_concurrency: IntOrPercent,
+
     /// What counts as a failure and how it is handled.
     pub failure_rules: FailureRules,
     /// Whether a user has paused the run.
@@ -99,19 +113,15 @@ pub struct Strategy {
 }
 
 impl Strategy {
-    /// Extracts the strategy from a rollout.
+    /// Extracts the strategy from a rollout. The steps and the soak are set when a stage is entered.
     pub(crate) fn of(rollout: &Rollout) -> Self {
-        let Rollout { soak_seconds, max_concurrency, failures: failure_rules, paused, on_drift, on_conflict, .. } =
-            *rollout;
-        Self {
-            steps: rollout.steps.clone(),
-            soak_seconds,
-            max_concurrency,
-            failure_rules,
-            paused,
-            on_drift,
-            on_conflict,
-        }
+        let Rollout { failures: failure_rules, paused, on_drift, on_conflict, .. } = *rollout;
+        Self { failure_rules, paused, on_drift, on_conflict, ..Self::default() }
+    }
+
+    /// Returns whether the first step is the stage's `approvalBefore`.
+    pub(crate) fn has_approval_before(&self) -> bool {
+        self.steps.first().is_some_and(|step| step.weight == Weight::ZERO)
     }
 
     /// Returns whether an implicit final step to 100% follows the explicit steps (rule 10).
@@ -119,37 +129,16 @@ impl Strategy {
         self.steps.last().is_none_or(|step| step.weight < Weight::FULL)
     }
 
-    /// Returns the number of steps, including any implicit final step.
+    /// Returns the number of steps, including any implicit final step but not `approvalBefore`.
     pub(crate) fn step_count(&self) -> usize {
-        self.steps.len() + usize::from(self.has_implicit_step())
+        self.steps.len() + usize::from(self.has_implicit_step()) - usize::from(self.has_approval_before())
     }
 }
 
-impl Default for Strategy {
-    /// Returns the strategy of a spec that sets no fields.
-    fn default() -> Self {
-        Self {
-            steps: Vec::new(),
-            soak_seconds: 0,
-            max_concurrency: IntOrPercent::Count(1),
-            failure_rules: FailureRules::default(),
-            paused: false,
-            on_drift: OnDrift::Repair,
-            on_conflict: OnConflict::Reject,
-        }
-    }
-}
-
-/// The limits of a run, resolved to numbers of members. They grow with the waves and decrease only if the spec changes.
+/// The limits across all stages, as numbers of members. They grow with the waves and decrease only if the spec changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Limits {
-    /// The resolved `maxConcurrency`: the maximum number of members updating at once.
-    #[serde(rename = "concurrencyLimit")]
-    pub concurrency: usize,
-    /// The resolved `maxFailures`.
-    #[serde(rename = "failureLimit")]
-    pub failures: usize,
     /// The resolved `maxUnreachable`.
     #[serde(rename = "unreachableLimit")]
     pub unreachable: usize,
@@ -162,10 +151,10 @@ pub struct Limits {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GateProgress {
-    /// The gate defaults that the run copied from the configuration. `None` while no metric source is configured.
+    /// The gate defaults that the run copied from the configuration. `None` for a run that measures nothing.
     #[serde(rename = "gateDefaults", default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<GateDefaults>,
-    /// The last seen gate for pauses and the soak. `None` while no metric source is configured.
+    /// The last seen gate of the current stage. `None` while no metric source is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate: Option<Gate>,
     /// Whether the run returns to the accepted revision, which no preflight delays.
@@ -183,8 +172,11 @@ pub struct GateProgress {
     /// The time at which the last degradation of both the updated members and the control group ended. Earlier data is
     /// not measured.
     pub degraded_until: Millis,
-    /// The time from which background measurements count, or 0 if there is no background analysis.
+    /// The time from which background measurements count.
     pub background_since: Millis,
+    /// The time at which the rollback window ends, while it is open (rule 58).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window_ends_at: Option<Millis>,
 }
 
 /// The cause of a run's failure or abort. Empty for other runs.
@@ -194,6 +186,9 @@ pub struct RunFailure {
     /// Whether the run rolls back only because the spec was reverted. Its revision is then not quarantined.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reverted: bool,
+    /// Whether the run had succeeded before it was rolled back (rule 57).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub after_success: bool,
     /// The user who aborted the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aborted_by: Option<String>,
@@ -311,7 +306,7 @@ pub enum Clock {
 }
 
 impl Run {
-    /// Creates a run that has not started any step, with the default strategy.
+    /// Creates a run without stages, with the default strategy.
     pub(crate) fn new(number: i64, payload: Payload, started_at: Millis) -> Self {
         let Payload { revision, content } = payload;
         Self {
@@ -324,7 +319,12 @@ impl Run {
             phase: RunPhase::Updating,
             strategy: Strategy::default(),
             limits: Limits::default(),
-            failures: 0,
+            pipeline: Arc::default(),
+            stages: Vec::new(),
+            stage_index: 0,
+            has_assigned: false,
+            extending: false,
+            expedited_by: None,
             first_failure: String::new(),
             caught_up: 0,
             changed_members: false,
@@ -346,6 +346,51 @@ impl Run {
         if is_current { record.phase } else { MemberPhase::Planned }
     }
 
+    /// Returns the progress in the current stage.
+    pub fn stage(&self) -> &StageProgress {
+        self.stage_at(self.stage_index)
+    }
+
+    /// Returns the progress in the stage with this index, or that of an empty stage if there is none.
+    pub(crate) fn stage_at(&self, index: usize) -> &StageProgress {
+        static NONE: StageProgress = StageProgress::new(String::new());
+        self.stages.get(index).unwrap_or(&NONE)
+    }
+
+    /// Returns the name of the current stage. Empty for `canary`, and for a restoring run, which covers all stages.
+    pub fn stage_name(&self) -> &str {
+        if self.restoring { "" } else { &self.stage().name }
+    }
+
+    /// Returns the gate for the members of a stage.
+    pub(crate) fn gate_of(&self, index: usize) -> Option<Cow<'_, Gate>> {
+        if index == self.stage_index {
+            return self.gating.gate.as_ref().map(Cow::Borrowed);
+        }
+        self.build_gate(&self.pipeline, index).map(Cow::Owned)
+    }
+
+    /// Builds the gate that `pipeline` specifies for one of the run's stages.
+    pub(crate) fn build_gate(&self, pipeline: &Pipeline, index: usize) -> Option<Gate> {
+        Gate::of(pipeline.analysis_of(&self.stage_at(index).name), &self.payload, self.gating.defaults.as_ref())
+    }
+
+    /// Returns the number of member failures in all stages.
+    pub fn failures(&self) -> usize {
+        self.stages.iter().map(|stage| stage.failures).sum()
+    }
+
+    /// Returns whether more members have failed in a stage than its `maxFailures` allows.
+    pub fn exceeds_budget(&self) -> bool {
+        self.stages.iter().any(StageProgress::exceeds_budget)
+    }
+
+    /// Returns the stage whose failures a message quotes: one over its budget, or else the one with the most failures.
+    pub(crate) fn worst_stage(&self) -> &StageProgress {
+        let failed = self.stages.iter().filter(|stage| stage.failures > 0);
+        failed.max_by_key(|stage| (stage.exceeds_budget(), stage.failures)).unwrap_or(self.stage())
+    }
+
     /// Returns the policy of an `Apply` assignment until the member has converged.
     pub(crate) fn apply_policy(&self) -> AssignmentPolicy {
         let rollback_after = self.strategy.failure_rules.rollback_after();
@@ -359,8 +404,10 @@ impl Run {
 
     /// Returns the length of the current step's pause in seconds, or of the soak after the explicit steps.
     pub(crate) fn pause_seconds(&self) -> u32 {
-        let soak_seconds = if self.restoring { 0 } else { self.strategy.soak_seconds };
-        self.strategy.steps.get(self.step).map_or(soak_seconds, |step| step.pause_seconds)
+        if self.restoring || self.expedited_by.is_some() {
+            return 0;
+        }
+        self.strategy.steps.get(self.step).map_or(self.strategy.soak_seconds, |step| step.pause_seconds)
     }
 
     /// Returns whether the run has completed its explicit steps, so that it updates any remaining members and soaks.
@@ -388,16 +435,16 @@ impl Run {
         self.strategy.steps.get(self.step).is_some_and(|step| step.approval.is_some())
     }
 
-    /// Returns the weight of each approval that the run needs in order to succeed, in ascending order. Empty unless the
+    /// Returns the weight of each approval that the current stage still needs, in ascending order. Empty unless the
     /// run is progressing.
     pub fn pending_approvals(&self) -> Vec<Weight> {
         let remaining = self.strategy.steps.iter().skip(self.step).filter(|_| self.is_progressing());
         remaining.filter(|step| step.approval.is_some()).map(|step| step.weight).collect()
     }
 
-    /// Returns the 1-based number of the current step, counting any implicit final step.
+    /// Returns the 1-based number of the current step in its stage, or 0 for the stage's `approvalBefore`.
     pub fn step_number(&self) -> usize {
-        (self.step + 1).min(self.strategy.step_count())
+        (self.step + usize::from(!self.strategy.has_approval_before())).min(self.strategy.step_count())
     }
 
     /// Returns whether the run is [restoring](Self::restoring) and has not succeeded yet.
@@ -418,10 +465,12 @@ impl Run {
 
     /// Formats the member failures: "2 clusters failed, 1 allowed; first failure: cluster m1 was unhealthy for 60s".
     pub(crate) fn describe_member_failures(&self) -> String {
-        let count = format!("{} failed, {} allowed", format::clusters(self.failures), self.limits.failures);
-        match (self.first_failure.as_str(), self.failures) {
+        let StageProgress { name, failures, failure_limit, .. } = self.worst_stage();
+        let count =
+            format!("{} failed{}, {failure_limit} allowed", format::clusters(*failures), format::in_stage(name));
+        match (self.first_failure.as_str(), failures) {
             ("", _) => count,
-            (first, 1) if self.limits.failures == 0 => first.to_owned(),
+            (first, 1) if *failure_limit == 0 => first.to_owned(),
             (first, 1) => format!("{count}: {first}"),
             (first, _) => format!("{count}; first failure: {first}"),
         }
@@ -435,7 +484,7 @@ impl Run {
         if let Some(user) = &self.failure.aborted_by {
             return format!("aborted by {user}{}", self.failure.abort_context);
         }
-        if self.is_failed_or_aborted() && self.failures > self.limits.failures {
+        if self.is_failed_or_aborted() && self.exceeds_budget() && !self.failure.after_success {
             return self.describe_member_failures();
         }
         match self.failure.message.as_str() {
@@ -452,7 +501,7 @@ impl Run {
 
     /// Returns whether the run succeeded and lets late or deferred members catch up.
     pub(crate) fn allows_catch_up(&self) -> bool {
-        self.phase == RunPhase::Succeeded && self.failures <= self.limits.failures && self.has_complete_payload()
+        self.phase == RunPhase::Succeeded && !self.exceeds_budget() && self.has_complete_payload()
     }
 
     /// Returns whether the run's payload is complete. For an adopted run, the images may be unknown or known only for
@@ -478,14 +527,14 @@ mod tests {
         let workload = json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}});
         let record = json!({
             "number": 2, "revision": "r", "payload": workload, "startedAt": 1, "step": 0,
-            "phase": {"name": "rollingBack"}, "steps": [], "soakSeconds": 3, "maxConcurrency": "25%", "concurrencyLimit": 4,
-            "failureRules": FailureRules::default(), "failureLimit": 5, "failures": 6, "unreachableLimit": 7,
+            "phase": {"name": "rollingBack"}, "steps": [], "soakSeconds": 3, "stageIndex": 0, "hasAssigned": true,
+            "failureRules": FailureRules::default(), "pipeline": {"stages": []}, "stages": [], "unreachableLimit": 7,
             "unreachablePeak": 8, "caughtUp": 0, "changedMembers": true, "paused": true, "onDrift": "Report",
             "abortedBy": "ann", "retry": false, "retrySince": 0, "skipsPreflight": true, "gateStartedAt": 9, "gateEndedAt": 10,
             "cordonedPeak": 0, "degradedUntil": 11, "backgroundSince": 12, "failureMessage": "errors", "failureCause": "Gate",
         });
         let run: Run = serde_json::from_str(&record.to_string()).unwrap();
-        assert_eq!((run.limits.failures, run.failures, run.gating.started_at), (5, 6, 9));
+        assert_eq!((run.limits.unreachable, run.gating.started_at), (7, 9));
         assert_eq!(json!(run), record);
     }
 }

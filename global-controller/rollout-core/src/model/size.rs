@@ -20,6 +20,12 @@ pub const OVERRIDES_LIMIT: FieldLimit<'static> = FieldLimit {
     size: JsonSize::kibibytes(8, 384),
     fix: "use broader selectors or several rollouts",
 };
+/// The limit on the stages. Every decision writes up to three copies, one for each run that the state holds.
+pub const STAGES_LIMIT: FieldLimit<'static> = FieldLimit {
+    field: "spec.rolloutStrategy.stages",
+    size: JsonSize::kibibytes(32, 1024),
+    fix: "select clusters by label, and move shared queries to spec.analysis",
+};
 /// The limit on a workload's fields. They are copied into every member's assignment, which all replicas keep parsed.
 pub const FIELDS_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "spec.workload.set",

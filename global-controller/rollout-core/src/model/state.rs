@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Alerts;
 use crate::model::actions::ActionLog;
 use crate::model::campaign::CampaignKind;
-use crate::{Campaign, History, Map, MemberPhase, MemberRecord, Millis, Run, RunPhase, SeenSpec};
+use crate::{
+    Campaign, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunPhase, SeenSpec,
+};
 
 /// The maximum number of quarantined revisions. The oldest is evicted first.
 pub(crate) const MAX_QUARANTINED: usize = 64;
@@ -53,6 +55,23 @@ pub struct Header {
     /// The revision of the last successful run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_revision: Option<Revision>,
+    /// The named stages in which the accepted revision has succeeded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accepted_stages: Vec<String>,
+    /// The last successful run, until it is rolled back or a later run changes a member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<LastSuccess>,
+    /// The queued revision, so that it emits only one Event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queued: Option<Revision>,
+    /// The spec's revision and the user who expedited it, until its run starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expedited: Option<(Revision, String)>,
+    /// The dependencies as they were when the spec's payload was set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prerequisites: Option<Prerequisites>,
+    /// The number of consecutive runs that were superseded before they reached all members.
+    pub superseded_runs: u32,
     /// The revisions whose runs failed or were aborted, oldest first. They are not rolled out again unless retried.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quarantine: Vec<Revision>,
@@ -94,6 +113,20 @@ pub struct Header {
     /// The firing and recently resolved alerts.
     #[serde(default, skip_serializing_if = "Alerts::is_empty")]
     pub alerts: Alerts,
+}
+
+/// A successful run that can still be rolled back, and the header fields that its success replaced (rule 57).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LastSuccess {
+    /// The run, once a later run has started. Until then it is the latest run.
+    pub run: Option<Box<Run>>,
+    /// The revision that was accepted before.
+    pub previous_revision: Option<Revision>,
+    /// The named stages in which that revision had succeeded.
+    pub previous_stages: Vec<String>,
+    /// The run that was settled before.
+    pub previous_settled_run: i64,
 }
 
 /// The reason a rollout is on hold until an operator acts.
@@ -155,18 +188,44 @@ impl RolloutState {
         self.header.finalizer_released && self.members.is_empty()
     }
 
+    /// Returns the name of a member's stage in the latest run. Empty for `canary`.
+    pub fn stage_of(&self, member: &str, inputs: &Inputs) -> &str {
+        self.run().map_or("", |run| &run.stage_at(inputs.stage_of(run, member, self.members.get(member))).name)
+    }
+
+    /// Returns the successful run that can still be rolled back (rule 57).
+    pub(crate) fn successful_run(&self) -> Option<&Run> {
+        self.header.last_success.as_ref()?.run.as_deref().or(self.run())
+    }
+
+    /// Returns the successful run while its rollback window is open (rule 58).
+    pub(crate) fn run_in_window(&self) -> Option<&Run> {
+        self.successful_run().filter(|run| run.gating.window_ends_at.is_some() && !self.header.deleting)
+    }
+
+    /// Returns the planned members that have a record for `run`, which is the latest run or the successful one.
+    pub(crate) fn records_in<'a>(
+        &'a self,
+        run: &Run,
+    ) -> impl Iterator<Item = (&'a String, &'a MemberRecord)> + use<'a> {
+        let number = run.number;
+        let names = if run.is_progressing() { self.started_members() } else { self.planned_members() };
+        names.iter().filter_map(move |name| Some((name, self.members.get(name)?.in_run(number)?)))
+    }
+
     /// Returns whether received alerts can affect decisions.
     pub fn watches_alerts(&self) -> bool {
-        let has_alert_gate =
-            |run: &Run| run.is_progressing() && run.gating.gate.as_ref().is_some_and(|gate| gate.alerts.is_some());
-        !self.header.deleting && self.run().is_some_and(has_alert_gate)
+        let has_alert_gate = |run: &Run| run.pipeline.analyses().any(|(_, analysis)| analysis.alerts.is_some());
+        let progressing = self.run().filter(|run| run.is_progressing() && !self.header.deleting);
+        progressing.into_iter().chain(self.run_in_window()).any(has_alert_gate)
     }
 
     /// Returns whether the rollout has, or may have, changed a member from its previous state.
     pub(crate) fn is_updated(&self, record: &MemberRecord) -> bool {
         let unsettled =
             record.run > self.header.settled_run || record.phase.has_pending_rollback() || record.is_unproven();
-        record.updated != crate::UpdateStatus::No && unsettled
+        (record.updated != crate::UpdateStatus::No && unsettled)
+            || record.settled.as_ref().is_some_and(|settled| settled.run > self.header.settled_run)
     }
 
     /// Returns whether a spec with this revision returns to the accepted revision from a later run (rule 52).

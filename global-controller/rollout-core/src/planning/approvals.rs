@@ -2,7 +2,7 @@
 
 use crds::Approval;
 
-use crate::{Rollout, RolloutState, Step, UpdateStatus, Weight};
+use crate::{Inputs, Rollout, RolloutState, Step, UpdateStatus, Weight};
 
 /// How far a run has progressed, in terms that keep their meaning when the steps change.
 pub(crate) struct Position {
@@ -32,7 +32,9 @@ impl Position {
         let keeps_index = remaining.first().is_some_and(|step| step.weight == self.weight)
             && count_approvals(remaining, self.weight) >= pending_here;
         let next = steps.iter().position(|step| step.weight >= self.weight);
-        let index = if keeps_index { self.index } else { next.unwrap_or(steps.len().saturating_sub(1)) };
+        // A stage that has started does not return to its `approvalBefore`.
+        let last = steps.iter().rposition(|step| step.weight > Weight::ZERO);
+        let index = if keeps_index { self.index } else { next.or(last).unwrap_or(steps.len()) };
         (steps, index)
     }
 }
@@ -48,16 +50,21 @@ fn is_canary(state: &RolloutState, rollout: &Rollout, member: &str) -> bool {
         let record = state.members.get(member);
         record.is_some_and(|record| record.run > state.header.settled_run && record.updated != UpdateStatus::No)
     };
-    rollout.steps.iter().any(|step| step.approval.is_some()) && is_updated()
+    rollout.pipeline.stages.iter().any(|stage| stage.approvals().next().is_some()) && is_updated()
 }
 
-/// Moves the [canaries](is_canary) to the front of `members`. Otherwise a series of superseding runs could update a
-/// different share each, and reach the whole fleet without an approval.
-pub(crate) fn order_canaries_first(state: &RolloutState, rollout: &Rollout, members: Vec<String>) -> Vec<String> {
-    let (mut ordered, others): (Vec<String>, Vec<String>) =
-        members.into_iter().partition(|name| is_canary(state, rollout, name));
-    ordered.extend(others);
-    ordered
+/// Moves the [canaries](is_canary) to the front of their stages. Otherwise a series of superseding runs could update
+/// a different share each, and reach the whole fleet without an approval.
+pub(crate) fn order_canaries_first(
+    state: &RolloutState,
+    rollout: &Rollout,
+    mut members: Vec<String>,
+    inputs: &Inputs,
+) -> Vec<String> {
+    members.sort_by_cached_key(|name| {
+        (rollout.pipeline.position_of(name, inputs.labels_of(name)), !is_canary(state, rollout, name))
+    });
+    members
 }
 
 /// Returns whether a new run must wait for a contested member: a [canary](is_canary), or one of the `selected` members
@@ -67,10 +74,19 @@ pub(crate) fn has_irreplaceable_member(
     state: &RolloutState,
     rollout: &Rollout,
     selected: &[String],
+    inputs: &Inputs,
     is_contested: impl Fn(&String) -> bool,
 ) -> bool {
-    let Some(last_approval) = rollout.steps.iter().rfind(|step| step.approval.is_some()) else { return false };
-    let canary_count = selected.iter().filter(|name| is_canary(state, rollout, name)).count();
-    let count = last_approval.weight.of(selected.len()).max(canary_count);
-    order_canaries_first(state, rollout, selected.to_vec()).iter().take(count).any(is_contested)
+    let mut stages = rollout.pipeline.stages.iter().enumerate().rev();
+    let Some((last, weight)) = stages.find_map(|(index, stage)| Some((index, stage.approvals().last()?))) else {
+        return false;
+    };
+    let stage_of = |name: &&String| rollout.pipeline.position_of(name, inputs.labels_of(name));
+    let earlier = selected.iter().filter(|name| stage_of(name) < last).count();
+    let count = earlier + weight.of(selected.iter().filter(|name| stage_of(name) == last).count());
+    let ordered = order_canaries_first(state, rollout, selected.to_vec(), inputs);
+    ordered
+        .iter()
+        .enumerate()
+        .any(|(position, name)| (position < count || is_canary(state, rollout, name)) && is_contested(name))
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use crds::{OnDrift, Revision};
 
-use super::waves::raise_limits;
 use crate::{Campaign, OnConflict, Payload, RolloutState, Run, RunPhase, Strategy};
 
 /// Returns the current catch-up, or a new empty one, if the latest run failed and the accepted revision may still be
@@ -29,7 +28,7 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
     let content = state.history.payloads.get(revision)?.clone();
     let successful_run = state.history.last_success(revision).filter(|entry| entry.number < latest.number)?;
     let payload = Payload { revision: revision.clone(), content };
-    Some(Run {
+    let mut run = Run {
         finished_at: successful_run.finished_at,
         step: latest.strategy.steps.len(),
         phase: RunPhase::Succeeded,
@@ -37,11 +36,13 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
         // The latest run failed, so drift is only reported once a member has converged (rule 22).
         strategy: Strategy { on_drift: OnDrift::Report, on_conflict: OnConflict::Reject, ..latest.strategy.clone() },
         ..Run::new(successful_run.number, payload, successful_run.started_at)
-    })
+    };
+    run.set_pipeline(&latest.pipeline, |_| false);
+    Some(run)
 }
 
 impl Campaign {
-    /// Moves a member that has a catch-up assignment into the started waves.
+    /// Moves a member that has a catch-up assignment into the started waves. The caller recounts the stages.
     pub(crate) fn mark_started(&mut self, name: &str) {
         if self.started_members().iter().any(|started| started == name) {
             return;
@@ -50,7 +51,7 @@ impl Campaign {
         members.retain(|member| member != name);
         members.insert(self.wave_end, name.to_owned());
         self.wave_end += 1;
-        raise_limits(&mut self.run, self.wave_end);
+
         self.run.caught_up += 1;
     }
 }

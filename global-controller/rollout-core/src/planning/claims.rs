@@ -57,9 +57,10 @@ impl ClaimAvailability {
     }
 }
 
-/// Returns the objects of the accepted revision, if a catch-up to it is possible.
+/// Returns the objects that members may receive whatever the spec is: those of the accepted revision if a catch-up to it
+/// is possible, or those of a run in progress, which continues while a revision is queued.
 pub fn catch_up_targets(state: &RolloutState) -> Vec<Target> {
-    if let Some(run) = state.run().filter(|run| run.phase == RunPhase::Succeeded) {
+    if let Some(run) = state.run().filter(|run| run.phase == RunPhase::Succeeded || run.is_progressing()) {
         return targets_of(&run.payload);
     }
     catch_up_after_failure(state).map_or_else(Vec::new, |campaign| targets_of(&campaign.run.payload))

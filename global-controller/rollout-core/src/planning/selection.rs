@@ -12,8 +12,8 @@ use crate::{Campaign, Map, MemberInfo, Rollout};
 /// The members that a rollout currently selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSelection {
-    /// The members in update order: named members in list order, then label-selected members by name or by
-    /// `rolloutStrategy.order`.
+    /// The members in update order. Each stage has its named members in list order, and then its label-selected members
+    /// by name or by `rolloutStrategy.order`.
     pub members: Vec<String>,
     /// The named members that have no `MemberCluster`.
     pub missing: Vec<String>,
@@ -21,17 +21,27 @@ pub struct MemberSelection {
 
 /// Selects and orders the members of `rollout` from those on the hub.
 pub fn select_members(rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSelection {
-    let (mut ordered, missing): (Vec<String>, Vec<String>) =
-        rollout.targets.iter().cloned().partition(|name| members.contains_key(name));
-    if let Some(selector) = &rollout.selector {
-        let named: BTreeSet<&str> = rollout.targets.iter().map(String::as_str).collect();
-        let selected =
-            members.iter().filter(|(name, info)| !named.contains(name.as_str()) && selector.matches(&info.labels));
-        let mut selected: Vec<(&String, &MemberInfo)> = selected.collect();
-        if let Some(wave_order) = &rollout.order {
+    let missing = rollout.targets.iter().filter(|name| !members.contains_key(*name)).cloned().collect();
+    let named: BTreeSet<&String> = rollout.targets.iter().collect();
+    let by_label = rollout.selector.iter().flat_map(|selector| {
+        members.iter().filter(|(name, info)| !named.contains(name) && selector.matches(&info.labels))
+    });
+    let pipeline = &rollout.pipeline;
+    let mut by_stage = vec![Vec::new(); pipeline.stages.len()];
+    for (name, info) in rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label) {
+        if let Some(group) = by_stage.get_mut(pipeline.position_of(name, &info.labels)) {
+            group.push((name, info));
+        }
+    }
+    let mut ordered = Vec::new();
+    for (stage, group) in pipeline.stages.iter().zip(by_stage) {
+        let (mut listed, mut selected): (Vec<_>, Vec<_>) =
+            group.into_iter().partition(|(name, _)| stage.targets.contains_key(*name) || named.contains(name));
+        listed.sort_by_key(|(name, _)| stage.targets.get(*name).copied().unwrap_or(usize::MAX));
+        if let Some(wave_order) = &pipeline.order {
             sort_members(&mut selected, wave_order);
         }
-        ordered.extend(selected.into_iter().map(|(name, _)| name.clone()));
+        ordered.extend(listed.into_iter().chain(selected).map(|(name, _)| name.clone()));
     }
     MemberSelection { members: ordered, missing }
 }
@@ -67,41 +77,24 @@ fn sort_members(members: &mut [(&String, &MemberInfo)], wave_order: &WaveOrder) 
     members.sort_by(|(one, _), (other, _)| sort_keys.get(one).cmp(&sort_keys.get(other)));
 }
 
-/// Whether new members may join a plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JoinPolicy {
-    /// New members join the waves that have not started.
-    Open,
-    /// No member joins once the last step has started or the run has ended, because new members would be updated
-    /// without a canary.
-    Closed,
-}
-
 impl Campaign {
-    /// Returns the plan after a membership change, as `(members, number of members in started waves)`.
-    ///
-    /// Started waves lose departed members and gain none. With [`JoinPolicy::Open`], the other members follow in the
-    /// order of `desired`.
-    pub(crate) fn replanned(&self, desired: &[String], join_policy: JoinPolicy) -> (Vec<String>, usize) {
-        let desired_names: BTreeSet<&str> = desired.iter().map(String::as_str).collect();
-        let retain_desired = |names: &[String]| -> Vec<String> {
-            names.iter().filter(|name| desired_names.contains(name.as_str())).cloned().collect()
-        };
-        let mut members = retain_desired(self.started_members());
+    /// Changes the plan to the `desired` members. Started waves lose departed members and gain none, and the other
+    /// members follow in the order of `desired`. A new member is added only if it `may_join`.
+    pub(crate) fn replan(&mut self, desired: &[String], may_join: impl Fn(&str) -> bool) {
+        let desired_names: BTreeSet<&String> = desired.iter().collect();
+        let started = self.started_members().iter().filter(|name| desired_names.contains(name));
+        let mut members: Vec<String> = started.cloned().collect();
         let wave_end = members.len();
-        match join_policy {
-            JoinPolicy::Open => {
-                let placed: BTreeSet<String> = members.iter().cloned().collect();
-                members.extend(desired.iter().filter(|name| !placed.contains(*name)).cloned());
-            }
-            JoinPolicy::Closed => members.extend(retain_desired(self.unstarted_members())),
-        }
-        (members, wave_end)
+        let positions: BTreeMap<&String, usize> = self.members.iter().zip(0..).collect();
+        let is_waiting =
+            |name: &&String| positions.get(name).map_or_else(|| may_join(name), |position| *position >= self.wave_end);
+        members.extend(desired.iter().filter(is_waiting).cloned());
+        self.set_plan(members, wave_end);
     }
 
     /// Replaces the plan. An unchanged member list keeps its `Arc`, because cached member counts are validated by
     /// pointer comparison.
-    pub(crate) fn set_plan(&mut self, (members, wave_end): (Vec<String>, usize)) {
+    pub(crate) fn set_plan(&mut self, members: Vec<String>, wave_end: usize) {
         if *self.members != members {
             self.members = Arc::new(members);
         }

@@ -53,8 +53,7 @@ impl GateBacktest {
         let gate = run.gating.gate.as_mut().filter(has_metrics)?;
         // Past alerts are not stored.
         let has_alerts = gate.alerts.take().is_some();
-        // Only the pause itself is simulated.
-        gate.schedule.background = false;
+
         let interval_seconds = gate.schedule.interval_seconds;
         let wave_end = end.min(max_members);
         let control = members.iter().skip(end).take(MAX_CONTROL_MEMBERS);
@@ -71,7 +70,10 @@ impl GateBacktest {
         };
         let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
-        let campaign = Campaign { wave_end, ..Campaign::new(run, members) };
+        // Only the pause itself is simulated, so the run has no other stage and no background analysis.
+        (run.stages, run.stage_index, run.pipeline) = (vec![run.stage().clone()], 0, Arc::default());
+        let mut campaign = Campaign { wave_end, ..Campaign::new(run, members) };
+        campaign.count_stages(&Map::new(), &inputs);
         let backtest = Self { campaign, inputs, updated: end, interval_seconds, has_alerts };
         (backtest.pause_seconds() > 0).then_some(backtest)
     }
@@ -88,6 +90,11 @@ impl GateBacktest {
     /// Returns the configured name or the address of the Prometheus that the gate queries.
     pub fn source(&self) -> &str {
         self.campaign.run.gating.gate.as_ref().map_or("", |gate| &gate.source)
+    }
+
+    /// Returns the name of the stage. Empty for `canary`.
+    pub fn stage(&self) -> &str {
+        self.campaign.run.stage_name()
     }
 
     /// Returns the length of the pause, in seconds.

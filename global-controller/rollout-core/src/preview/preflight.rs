@@ -1,6 +1,8 @@
 //! The preflight of a plan. It uses the requests and the messages of a run's preflight (rule 26).
 
-use crds::PlanResponse;
+use std::collections::BTreeSet;
+
+use crds::{PlanResponse, PlannedStep};
 
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
@@ -13,11 +15,18 @@ const MAX_QUERIED: usize = 100;
 
 /// The preflight of a rollout that has not started.
 #[derive(Clone, Debug)]
-pub struct PlanPreflight {
+pub struct PlanPreflight(Vec<StagePreflight>);
+
+/// The preflight of one stage.
+#[derive(Clone, Debug)]
+struct StagePreflight {
+    /// The run at the start of the stage.
     run: Run,
+    /// The number of members to query.
+    queried: usize,
     /// The members in update order.
     members: Vec<String>,
-    /// The number of members in the first step.
+    /// The number of members in the run's first step. 0 for later stages.
     first_step: usize,
     inputs: Inputs,
 }
@@ -26,23 +35,50 @@ impl PlanPreflight {
     /// Returns the preflight for a `plan` from [`super::preview`], or `None` if the rollout could not run one.
     pub fn of(plan: &PlanResponse, state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Self> {
         let payload = rollout.payload.as_ref().filter(|_| missing_source(rollout, &inputs.gates).is_none())?;
-        let run = new_run(super::RUN, rollout, payload, &inputs.gates, inputs.now);
-        let members = plan.steps.iter().flat_map(|step| step.adds.clone()).collect();
+        let mut run = new_run(super::RUN, rollout, payload, &inputs.gates, inputs.now);
         let is_accepted = state.header.accepted_revision.as_ref() == Some(&payload.revision);
-        let first_step = if is_accepted { 0 } else { plan.steps.first()?.members };
-        Some(Self { run, members, first_step, inputs: inputs.clone() })
+        let mut first_step = if is_accepted { 0 } else { plan.steps.iter().find(|step| step.members > 0)?.members };
+        let stages: Vec<_> = plan.steps.chunk_by(|step, next| step.stage == next.stage).collect();
+        let for_stage = |steps: &&[PlannedStep]| {
+            let name = &steps.first()?.stage;
+            run.enter_stage(run.stages.iter().position(|stage| stage.name == *name)?);
+            Some(StagePreflight {
+                run: run.clone(),
+                queried: MAX_QUERIED / stages.len(),
+                members: steps.iter().flat_map(|step| step.adds.clone()).collect(),
+                first_step: std::mem::take(&mut first_step),
+                inputs: inputs.clone(),
+            })
+        };
+        Some(Self(stages.iter().filter_map(for_stage).collect()))
     }
 
-    /// Returns the queries to run, for the first 100 members. Unreachable agents are not asked.
+    /// Returns the queries to run, for up to 100 members from the start of the stages. Unreachable agents are not asked.
     pub fn requests(&self) -> Vec<MeasurementRequest> {
-        let Some(preflight) = Preflight::of(&self.run, &self.inputs) else { return Vec::new() };
-        let from_hub = self.run.gating.gate.as_ref().is_some_and(|gate| gate.from.is_hub());
-        let members = self.members.iter().take(MAX_QUERIED).filter(|name| from_hub || self.inputs.is_reachable(name));
-        members.filter_map(|name| preflight.request(name)).collect()
+        self.0.iter().flat_map(StagePreflight::requests).collect()
     }
 
     /// Adds the findings to the plan. `samples` are the results of [`Self::requests`], if those ran.
     pub fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
+        for stage in &self.0 {
+            let own =
+                samples.iter().filter(|(key, _)| key.member.as_ref().is_some_and(|name| stage.members.contains(name)));
+            stage.report(&own.map(|(key, sample)| (key.clone(), sample.clone())).collect(), plan);
+        }
+        let mut seen = BTreeSet::new();
+        plan.warnings.retain(|warning| seen.insert(warning.clone()));
+    }
+}
+
+impl StagePreflight {
+    fn requests(&self) -> Vec<MeasurementRequest> {
+        let Some(preflight) = Preflight::of(&self.run, &self.inputs) else { return Vec::new() };
+        let from_hub = self.run.gating.gate.as_ref().is_some_and(|gate| gate.from.is_hub());
+        let members = self.members.iter().take(self.queried).filter(|name| from_hub || self.inputs.is_reachable(name));
+        members.filter_map(|name| preflight.request(name)).collect()
+    }
+
+    fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
         let has_comparison =
             self.run.gating.gate.iter().flat_map(|gate| &gate.metrics).any(|one| one.rule.is_comparison());
         for (finding, position, text) in self.findings(samples) {
@@ -56,8 +92,12 @@ impl PlanPreflight {
             }
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
-        if self.members.len() > MAX_QUERIED && !samples.is_empty() {
-            plan.notes.push(format!("the preflight queried only the first {MAX_QUERIED} clusters"));
+        if self.members.len() > self.queried && !samples.is_empty() {
+            plan.notes.push(format!(
+                "the preflight queried only the first {} clusters{}",
+                self.queried,
+                format::in_stage(self.run.stage_name())
+            ));
         }
     }
 

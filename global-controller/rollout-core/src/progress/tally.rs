@@ -71,7 +71,10 @@ pub(crate) enum MemberCategory {
 pub(crate) struct Tally {
     /// The members by category, in plan order.
     pub groups: MemberGroups<MemberCategory>,
+    /// What each member contributes to the counters, by position.
     member_flags: Vec<CounterFlags>,
+    /// The counters of each stage of the run.
+    stages: Vec<StageCounts>,
     key: TallyKey,
     /// The number of members that were assigned the revision.
     pub assigned: usize,
@@ -85,11 +88,43 @@ pub(crate) struct Tally {
     awaiting_pod_deletion_again: usize,
 }
 
-/// The counters that a member contributes to, in addition to its category.
+/// The numbers of one stage's members in started waves, as defined for the whole [`Tally`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StageCounts {
+    pub assigned: usize,
+    pub updating: usize,
+    pub unreachable_updating: usize,
+    pub healthy: usize,
+    pub ready: usize,
+    pub failed: usize,
+}
+
+impl StageCounts {
+    /// Adds a member to the counters, or with a `sign` of -1 removes it.
+    fn add(&mut self, flags: CounterFlags, sign: isize) {
+        for (counter, applies) in [
+            (&mut self.assigned, flags.assigned),
+            (&mut self.updating, flags.updating),
+            (&mut self.unreachable_updating, flags.unreachable_updating),
+            (&mut self.healthy, flags.category == Some(MemberCategory::Healthy)),
+            (&mut self.ready, flags.category == Some(MemberCategory::Ready)),
+            (
+                &mut self.failed,
+                matches!(flags.category, Some(MemberCategory::RollingBack | MemberCategory::RollbackEnded)),
+            ),
+        ] {
+            *counter = counter.saturating_add_signed(sign * isize::from(applies));
+        }
+    }
+}
+
+/// The counters that a member contributes to.
 #[derive(Clone, Copy, Debug, Default)]
 // Each flag feeds a separate counter.
 #[allow(clippy::struct_excessive_bools)]
 struct CounterFlags {
+    stage: usize,
+    category: Option<MemberCategory>,
     assigned: bool,
     updating: bool,
     unreachable_updating: bool,
@@ -124,6 +159,7 @@ impl Tally {
         let mut tally = Self {
             groups: MemberGroups::new(&campaign.members, campaign.wave_end),
             member_flags: vec![CounterFlags::default(); campaign.started_members().len()],
+            stages: vec![StageCounts::default(); campaign.run.stages.len()],
             key: TallyKey::of(&campaign.run, inputs),
             assigned: 0,
             updating: 0,
@@ -154,9 +190,16 @@ impl Tally {
         let default_record = MemberRecord::new(run.number);
         let (category, flags, due) = categorize_member(run, name, records.get(name).unwrap_or(&default_record), inputs);
         self.groups.set(position, Some(category), due);
+        let flags =
+            CounterFlags { stage: inputs.stage_of(run, name, records.get(name)), category: Some(category), ..flags };
         let Some(before) = self.member_flags.get_mut(position).map(|stored| std::mem::replace(stored, flags)) else {
             return;
         };
+        for (flags, sign) in [(before, -1), (flags, 1)] {
+            if let Some(counts) = self.stages.get_mut(flags.stage) {
+                counts.add(flags, sign);
+            }
+        }
         let adjust = |total: usize, before: bool, now: bool| total + usize::from(now) - usize::from(before);
         self.assigned = adjust(self.assigned, before.assigned, flags.assigned);
         self.updating = adjust(self.updating, before.updating, flags.updating);
@@ -169,6 +212,27 @@ impl Tally {
     /// Returns the number of members in a category.
     pub fn count(&self, category: MemberCategory) -> usize {
         self.groups.count(category)
+    }
+
+    /// Returns the counters of the stage with this index.
+    pub fn stage(&self, index: usize) -> StageCounts {
+        self.stages.get(index).copied().unwrap_or_default()
+    }
+
+    /// Returns the members of one stage in a category, in plan order.
+    pub fn in_stage(&self, index: usize, category: MemberCategory) -> impl Iterator<Item = &String> {
+        let stage_of = |name: &str| Some(self.member_flags.get(self.groups.position(name)?)?.stage);
+        self.groups.in_category(category).filter(move |name| self.stages.len() == 1 || stage_of(name) == Some(index))
+    }
+
+    /// Returns the number of healthy members that are evidence for the current step: those of its stage. An
+    /// `approvalBefore`, an empty stage and a restoring run have no members of their own, so all stages count.
+    pub fn evidence(&self, run: &Run) -> usize {
+        if run.restoring || run.step_number() == 0 || run.stage().members == 0 {
+            self.count(MemberCategory::Healthy)
+        } else {
+            self.stage(run.stage_index).healthy
+        }
     }
 
     /// Returns the position and name of the next member, at or after `from`, that may need an `Observe` assignment.
@@ -188,7 +252,7 @@ impl Tally {
         self.groups.next_in(&categories, from)
     }
 
-    /// Returns whether a member problem blocks all further updates.
+    /// Returns whether a member problem or an empty stage blocks all further updates.
     pub fn blocks_progress(&self, run: &Run) -> bool {
         let blocking = [
             MemberCategory::PlaceholderUnresolved,
@@ -200,6 +264,7 @@ impl Tally {
             MemberCategory::UnhealthyTooLong,
         ];
         matches!(run.rollback_check, RollbackCheck::Rejected { .. })
+            || run.empty_stage().is_some()
             || blocking.iter().any(|category| self.count(*category) > 0)
             || self.count(MemberCategory::UnreachableAssigned) > run.limits.unreachable
     }
@@ -214,23 +279,35 @@ impl Tally {
         self.count(MemberCategory::UnreachableAssigned) + self.count(MemberCategory::UnreachableUnassigned)
     }
 
-    /// Returns how many more members may be assigned the revision.
+    /// Returns how many more members of a stage may be assigned the revision.
     ///
     /// The first member to receive manifests is updated alone, because it runs the rollback check for the others. With
     /// `Strict`, the number of updating members is limited to the remaining failure budget plus the one failure that
     /// ends the run. Unreachable members count toward that limit because their next report may be a failure.
-    pub fn capacity(&self, run: &Run) -> usize {
+    pub fn capacity(&self, run: &Run, index: usize) -> usize {
+        let (stage, counts) = (run.stage_at(index), self.stage(index));
         let is_first =
             run.rollback_check == RollbackCheck::Pending && run.payload.workload().is_none() && run.is_progressing();
-        let limit = if is_first { 1 } else { run.limits.concurrency };
-        let capacity = limit.saturating_sub(self.updating);
+        let capacity = if is_first {
+            1_usize.saturating_sub(self.updating)
+        } else if run.is_restoring() {
+            let limit = run.strategy.failure_rules.rollback_concurrency.resolve_ceil(self.member_flags.len());
+            limit.max(1).saturating_sub(self.updating)
+        } else {
+            stage.concurrency_limit.saturating_sub(counts.updating)
+        };
         match run.strategy.failure_rules.tolerance {
             FailureTolerance::Soft => capacity,
             FailureTolerance::Strict => {
-                let possibly_failed = run.failures + self.updating + self.unreachable_updating;
-                capacity.min((run.limits.failures + 1).saturating_sub(possibly_failed))
+                let possibly_failed = stage.failures + counts.updating + counts.unreachable_updating;
+                capacity.min((stage.failure_limit + 1).saturating_sub(possibly_failed))
             }
         }
+    }
+
+    /// Returns whether a stage has a ready member and the capacity to update it.
+    pub fn can_update(&self, run: &Run, index: usize) -> bool {
+        self.stage(index).ready > 0 && self.capacity(run, index) > 0
     }
 
     /// Returns whether no reachable member in the started waves is still updating or rolling back.
@@ -281,7 +358,7 @@ fn categorize_member(
         assigned: phase.is_assigned(),
         updating: phase.is_updating() && !unreachable && !is_idle,
         unreachable_updating: phase.is_updating() && unreachable,
-        awaits_pod_deletion_again: false,
+        ..CounterFlags::default()
     };
     match inputs.reachability(name) {
         // A member that has not uploaded its assignments may also have been assigned the revision.

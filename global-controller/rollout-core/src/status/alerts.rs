@@ -61,11 +61,11 @@ impl AlertKind {
 impl AlertKey {
     fn of(kind: AlertKind, run: Option<&Run>) -> Self {
         let run = run.map(|run| (run.number, run.revision.clone()));
-        Self { kind, run, step: None, reason: None }
+        Self { kind, run, stage: None, step: None, reason: None }
     }
 
     fn labels(&self, rollout: &str) -> BTreeMap<String, String> {
-        let Self { kind, run, step, reason } = self;
+        let Self { kind, run, stage, step, reason } = self;
         let common_labels = [("alertname", kind.name()), ("rollout", rollout), ("severity", kind.severity().as_str())];
         let mut labels: BTreeMap<String, String> =
             common_labels.map(|(name, value)| (name.into(), value.into())).into();
@@ -73,6 +73,7 @@ impl AlertKey {
             labels.insert("run".to_owned(), number.to_string());
             labels.insert("revision".to_owned(), revision.to_string());
         }
+        labels.extend(stage.clone().map(|stage| ("stage".to_owned(), stage)));
         labels.extend(step.map(|step| ("step".to_owned(), step.to_string())));
         labels.extend(reason.clone().map(|reason| ("reason".to_owned(), reason)));
         labels
@@ -85,7 +86,7 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
     if raised.iter().all(|raised| is_expired(raised, now)) {
         return Vec::new();
     }
-    let inputs = inputs.not_before(state.header.decided_at);
+    let inputs = state.effective_inputs(inputs);
     let view = RolloutView::new(state, &inputs);
     let waiting = select::select_reason(&view);
     let catch_up = catch_up_hold(&view, waiting.as_ref());
@@ -158,13 +159,18 @@ pub(crate) fn firing_alerts(
     // fluctuate.
     if let Some(run) = current_run.filter(|run| run.phase == RunPhase::AwaitingApproval && !run.strategy.paused) {
         let members = view.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
-        let key = AlertKey { step: Some(run.step_number()), ..AlertKey::of(AlertKind::ApprovalWaiting, current_run) };
+        let stage = Some(run.stage_name().to_owned()).filter(|name| !name.is_empty());
+        let key =
+            AlertKey { stage, step: Some(run.step_number()), ..AlertKey::of(AlertKind::ApprovalWaiting, current_run) };
         add(key, WaitingOn::approval(run, members).message(name));
     }
     if let Some((campaign, hold)) = state.catch_up.as_ref().zip(catch_up) {
         let key =
             AlertKey { reason: Some(hold.reason().to_owned()), ..AlertKey::of(AlertKind::Held, Some(&campaign.run)) };
         add(key, hold.message(name));
+    }
+    if let Some(degraded) = select::degraded_after_success(state, inputs) {
+        add(AlertKey::of(AlertKind::GateFailed, state.successful_run()), degraded.message(name));
     }
     let Some(waiting) = waiting else { return firing };
     let text = || waiting.message(name);
@@ -176,7 +182,7 @@ pub(crate) fn firing_alerts(
             firing.retain(|key, _| key.kind != AlertKind::RolledBack);
             firing.insert(AlertKey::of(AlertKind::RollbackIncomplete, current_run), text());
         }
-        WaitingOn::MemberUnreachable { .. } => {}
+        WaitingOn::MemberUnreachable { .. } | WaitingOn::DegradedAfterSuccess { .. } => {}
         // The `RolledBack` alert already covers the quarantine of the latest run.
         WaitingOn::Quarantined { .. } if current_run.is_some_and(Run::is_rolled_back) => {}
         reason if reason.is_hold() => {

@@ -77,6 +77,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     for name in view.failed_members().into_iter().chain(catch_up_failed) {
         list.add(name, "RolledBack", &rolled_back_message(view, name));
     }
+    add_members_of_skipped_stages(view, &mut list);
     list.add_all(&catch_up_blocked, "Deferred", "Update to the accepted revision deferred: the catch-up is on hold");
     list.add_all(
         &latest_names(view, MemberCategory::AwaitingHeartbeat),
@@ -176,6 +177,23 @@ fn add_blocking_problems(view: &StatusView<'_>, list: &mut ClusterList) {
     add("Unhealthy", rollout_view.problems(CampaignKind::Latest, MemberCategory::Unhealthy));
     add("RollingBack", rollout_view.rollback_problems(RollbackCategory::RollingBack));
     add("RollingBack", rollout_view.problems(CampaignKind::Latest, MemberCategory::EarlierRollback));
+}
+
+/// Adds the members that cannot catch up, because the accepted revision has not passed their stage (rule 55).
+fn add_members_of_skipped_stages(view: &StatusView<'_>, list: &mut ClusterList) {
+    let campaigns = view.state().latest.iter().chain(&view.state().catch_up);
+    for campaign in campaigns.filter(|campaign| campaign.run.phase == RunPhase::Succeeded) {
+        for name in campaign.unstarted_members() {
+            let stage = campaign.run.stage_at(view.inputs().stage_of(&campaign.run, name, None));
+            if !stage.has_succeeded() && !stage.name.is_empty() {
+                let text = format!(
+                    "The accepted revision has not passed stage {}; the next run updates the cluster",
+                    stage.name
+                );
+                list.add(name, "StageNotReached", &text);
+            }
+        }
+    }
 }
 
 fn add_unreachable_members(view: &StatusView<'_>, list: &mut ClusterList) {

@@ -6,6 +6,7 @@ use crate::analysis::NO_REQUESTS_MESSAGE;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::progress::tally::MemberCategory;
+use crate::status::waiting::select::degraded_after_success;
 use crate::{DesiredState, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
 
 /// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
@@ -33,6 +34,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
             let hooks = rollout.describe_excluded_hooks(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
             let parts = ["Spec is valid".to_owned()]
                 .into_iter()
+                .chain(view.state().starvation_warning())
                 .chain(hooks)
                 .chain(unmeasured)
                 .chain(mutable_tag_warning(rollout));
@@ -50,6 +52,14 @@ fn mutable_tag_warning(rollout: &Rollout) -> Option<String> {
 }
 
 fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
+    if let Some(queued) = view.queued_revision() {
+        let (name, queued) = (view.name(), queued.short());
+        let text = format!(
+            "Revision {queued} is queued until run {} ends. To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON",
+            view.state().header.runs_started
+        );
+        return condition("Ready", Some(false), "Queued", &text);
+    }
     if let Some(waiting) = &view.waiting {
         return waiting_condition("Ready", false, waiting, view);
     }
@@ -139,6 +149,9 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     let Some(run) = view.state().run() else {
         return condition("Degraded", Some(false), "NotDegraded", "No run has started");
     };
+    if let Some(degraded) = degraded_after_success(view.state(), view.inputs()) {
+        return waiting_condition("Degraded", true, &degraded, view);
+    }
     let (failed, drifted) = (view.failed_members(), &view.drifted_members);
     let (number, revision) = (run.number, run.revision.short());
     match run.phase {
@@ -164,12 +177,12 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             let text = format!("Run {number} (revision {revision}) failed: {}", run.describe_failure());
             condition("Degraded", Some(true), "MaxFailuresExceeded", &text)
         }
-        _ if run.failures > 0 => {
+        _ if run.failures() > 0 => {
             let names = if failed.is_empty() { String::new() } else { format!(" ({})", format::list(&failed)) };
             let text = format!(
                 "Update failed on {}{names}, {} allowed by maxFailures",
-                format::clusters(run.failures),
-                run.limits.failures
+                format::clusters(run.failures()),
+                run.stages.iter().filter(|stage| stage.failures > 0).map(|stage| stage.failure_limit).sum::<usize>()
             );
             condition("Degraded", Some(true), "MembersFailed", &text)
         }

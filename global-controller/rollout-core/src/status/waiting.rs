@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
 
-use crate::{Finding, Inputs, MemberProblem, Millis, MissingSource, Problem, ProblemScope, Run, ShortList};
+use crate::{
+    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Problem, ProblemScope, Run, ShortList,
+};
 
 pub(crate) use select::catch_up_hold;
 pub use select::waiting_on;
@@ -58,6 +60,22 @@ pub enum WaitingOn {
     },
     /// No member is selected.
     NoMembersSelected,
+    /// A stage that is not optional has no members.
+    StageEmpty {
+        /// The name of the stage.
+        stage: String,
+    },
+    /// The run cannot start because of `dependsOn`.
+    Dependency(DependencyWait),
+    /// The analysis failed in the rollback window, and the rollback is not automatic.
+    DegradedAfterSuccess {
+        /// The accepted revision.
+        revision: Revision,
+        /// A description of the evidence.
+        cause: String,
+        /// Why the rollback is not automatic.
+        reason: &'static str,
+    },
     /// Other rollouts hold claims on members that this rollout selects.
     Conflicted {
         /// The contested members, keyed by the name of the rollout that holds the claim.
@@ -297,14 +315,16 @@ pub enum WaitingOn {
     },
     /// The pause of a step has ended, and the step needs approval.
     Approval {
-        /// The 1-based step number.
+        /// The name of the stage. Empty for `canary`.
+        stage: String,
+        /// The 1-based step number, or 0 for the stage's `approvalBefore`.
         step: usize,
         /// The total number of steps, including any implicit final step.
         steps: usize,
         /// The number of members updated so far.
         members: usize,
     },
-    /// The run is in its final soak.
+    /// The run is in the soak of a stage.
     Soak {
         /// The time at which the soak ends.
         until: Millis,
@@ -359,7 +379,7 @@ impl WaitingOn {
     /// Returns the waiting reason for a step that needs only an approval to continue.
     pub(crate) fn approval(run: &Run, members: usize) -> Self {
         let (step, steps) = (run.step_number(), run.strategy.step_count());
-        Self::Approval { step, steps, members }
+        Self::Approval { stage: run.stage_name().to_owned(), step, steps, members }
     }
 
     /// Returns the machine-readable reason, as used in conditions and Events.
@@ -376,6 +396,12 @@ impl WaitingOn {
             Self::NoPayload => "NoPayload",
             Self::TargetMissing { .. } => "TargetMissing",
             Self::NoMembersSelected => "NoMembersSelected",
+            Self::StageEmpty { .. } => "StageEmpty",
+            Self::Dependency(DependencyWait::Cycle(_)) => "DependencyCycle",
+            Self::Dependency(DependencyWait::Missing(_)) => "DependencyMissing",
+            Self::Dependency(DependencyWait::Failed(..)) => "DependencyFailed",
+            Self::Dependency(DependencyWait::NotReady(..) | DependencyWait::Settling) => "DependencyNotReady",
+            Self::DegradedAfterSuccess { .. } => "DegradedAfterSuccess",
             Self::Conflicted { .. } => "Conflicted",
             Self::Quarantined { .. } => "Quarantined",
             Self::RollbackIncomplete { .. } | Self::NoKnownGoodState { .. } => "RollbackIncomplete",
@@ -472,7 +498,10 @@ impl WaitingOn {
             | Self::EarlierCatchUpHeld { .. }
             | Self::SourceMissing { .. }
             | Self::ControlGroupDegraded { .. }
+            | Self::StageEmpty { .. }
+            | Self::DegradedAfterSuccess { .. }
             | Self::GateUnconfigured => true,
+            Self::Dependency(wait) => wait.is_hold(),
             Self::Gate { is_hold, .. } => *is_hold,
             Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }

@@ -1,15 +1,16 @@
-//! Validates `spec.analysis`: query templates, conditions and the measurement schedule.
+//! Validates an analysis: query templates, conditions and the measurement schedule.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::str::FromStr;
 
 use super::Problems;
+use crate::common::format;
 use crate::gate::comparison::COMPARISON_REQUIREMENT;
 use crate::gate::template::find_variable;
 use crate::{
     Address, AlertRule, Analysis, AnalysisSchedule, Condition, MAX_METRICS, Metric, QueryRanges, RateRule, Rule,
-    SUCCESS_RATE, SUCCESS_RATE_DROP, Step, Template, WatchdogRule,
+    SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template, WatchdogRule,
 };
 
 /// The maximum number of labels in an alert matcher.
@@ -17,36 +18,36 @@ const MAX_MATCH_LABELS: usize = 16;
 /// The maximum length of a query, in bytes.
 const MAX_QUERY_BYTES: usize = 2048;
 
-/// Parses the analysis and adds any errors to `problems`. The result must not be used if there are errors.
-pub(super) fn check_analysis(analysis: &crds::Analysis, problems: &mut Problems) -> Analysis {
+/// Parses the analysis at `path` and adds errors to `problems`. The result must not be used if there are errors.
+pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> Analysis {
     let crds::Analysis { prometheus, success_rate, compare, metrics, alerts, .. } = analysis;
     let (source, address) =
-        prometheus.as_ref().map_or((None, None), |prometheus| check_prometheus(prometheus, problems));
-    problems.check_count("spec.analysis.metrics", metrics.len(), 0..=MAX_METRICS, "must have at most 16 metrics");
+        prometheus.as_ref().map_or((None, None), |prometheus| check_prometheus(path, prometheus, problems));
+    problems.check_count(&format!("{path}.metrics"), metrics.len(), 0..=MAX_METRICS, "must have at most 16 metrics");
     let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP]);
     let mut parsed = Vec::new();
     for (index, metric) in metrics.iter().enumerate() {
-        let field = format!("spec.analysis.metrics[{index}]");
+        let field = format!("{path}.metrics[{index}]");
         let is_unique = names.insert(&metric.name);
         problems.require(is_unique, &format!("{field}.name"), &metric.name, "is reserved or already in use");
         parsed.extend(check_metric(&field, metric, problems));
     }
-    let success_rate = success_rate.as_ref().map(|rate| check_rate(rate, problems));
+    let success_rate = success_rate.as_ref().map(|rate| check_rate(path, rate, problems));
     let max_drop =
         compare.as_ref().map(|crds::Compare { with: crds::ControlGroup::NotYetUpdated, max_drop }| *max_drop);
     if let Some((good, total)) =
         success_rate.as_ref().and_then(|rate| rate.queries.as_ref()).filter(|_| max_drop.is_some())
     {
         for (name, query) in [("good", good), ("total", total)] {
-            let field = format!("spec.analysis.successRate.{name}");
+            let field = format!("{path}.successRate.{name}");
             problems.require(query.is_comparable(), &field, query.as_str(), COMPARISON_REQUIREMENT);
         }
     }
-    check_measured_from(analysis, problems);
+    check_measured_from(path, analysis, problems);
     let has_only_comparison = max_drop.is_some() && metrics.is_empty();
     let message = "requires metrics when compare is set, because successRate is then measured only during pauses";
-    problems.require(!(analysis.background && has_only_comparison), "spec.analysis.background", "true", message);
-    let alerts = alerts.as_ref().map(|alerts| check_alerts(alerts, problems));
+    problems.require(!(analysis.background && has_only_comparison), &format!("{path}.background"), "true", message);
+    let alerts = alerts.as_ref().map(|alerts| check_alerts(path, alerts, problems));
     let from = analysis.from;
     Analysis {
         source,
@@ -57,26 +58,27 @@ pub(super) fn check_analysis(analysis: &crds::Analysis, problems: &mut Problems)
         max_drop,
         metrics: parsed,
         alerts,
-        schedule: check_schedule(analysis, problems),
+        schedule: check_schedule(path, analysis, problems),
     }
 }
 
 /// Rejects queries whose ranges cannot produce evidence in time (rule 25).
-pub(super) fn check_ranges(analysis: &Analysis, steps: &[Step], soak_seconds: u32, problems: &mut Problems) {
-    let Some((pause, total)) = Step::pause_bounds(steps, soak_seconds) else { return };
-    for (field, query) in analysis.queries() {
+pub(super) fn check_ranges(path: &str, analysis: &Analysis, stage: &Stage, problems: &mut Problems) {
+    let Some((pause, total)) = Step::pause_bounds(&stage.steps, stage.soak_seconds) else { return };
+    for (field, query) in analysis.queries(path) {
         if let Some(message) = QueryRanges::of(query).problem(pause.max(analysis.schedule.max_pause_seconds), total) {
-            problems.require(false, &field, query.as_str(), &message);
+            problems.require(false, &format!("{field}{}", format::in_stage(&stage.name)), query.as_str(), &message);
         }
     }
 }
 
 /// Parses the Prometheus reference, which is either a source name or an address.
 fn check_prometheus(
+    path: &str,
     crds::PrometheusRef { source, address }: &crds::PrometheusRef,
     problems: &mut Problems,
 ) -> (Option<String>, Option<Address>) {
-    let field = |name: &str| format!("spec.analysis.prometheus.{name}");
+    let field = |name: &str| format!("{path}.prometheus.{name}");
     let source_name = source.as_deref().unwrap_or_default();
     problems.require(
         source.is_some() != address.is_some(),
@@ -91,19 +93,19 @@ fn check_prometheus(
 }
 
 /// Rejects settings that are not supported when each member queries its own Prometheus.
-fn check_measured_from(analysis: &crds::Analysis, problems: &mut Problems) {
+fn check_measured_from(path: &str, analysis: &crds::Analysis, problems: &mut Problems) {
     if analysis.from.is_hub() {
         return;
     }
     let source = analysis.prometheus.as_ref().map_or("", |prometheus| source_or_address(prometheus));
     let message = "must not be set with from: Member, which queries the agent's --prometheus-url";
-    problems.require(analysis.prometheus.is_none(), "spec.analysis.prometheus", source, message);
+    problems.require(analysis.prometheus.is_none(), &format!("{path}.prometheus"), source, message);
     let message = "must not be set with from: Member, because a comparison needs one Prometheus for both groups";
-    problems.require(analysis.compare.is_none(), "spec.analysis.compare", "NotYetUpdated", message);
+    problems.require(analysis.compare.is_none(), &format!("{path}.compare"), "NotYetUpdated", message);
     let has_own_queries =
         analysis.success_rate.as_ref().map_or(!analysis.metrics.is_empty(), |rate| rate.good.is_some());
     let message = "requires successRate.good and successRate.total, or only metrics, because the default queries may use a label that the cluster's own Prometheus lacks";
-    problems.require(has_own_queries, "spec.analysis.from", "Member", message);
+    problems.require(has_own_queries, &format!("{path}.from"), "Member", message);
 }
 
 fn source_or_address(prometheus: &crds::PrometheusRef) -> &str {
@@ -120,9 +122,9 @@ fn check_metric(field: &str, metric: &crds::Metric, problems: &mut Problems) -> 
     Some(Metric { name: metric.name.clone(), rule: Rule::Values { query: query?, condition: condition? } })
 }
 
-fn check_alerts(alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule {
+fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule {
     let crds::AlertGate { labels, cluster_label, watchdog } = alerts;
-    let field = |name: &str| format!("spec.analysis.alerts.{name}");
+    let field = |name: &str| format!("{path}.alerts.{name}");
     problems.check_count(&field("match"), labels.len(), 1..=MAX_MATCH_LABELS, "must have 1 to 16 labels");
     for (name, value) in labels {
         let length = value.len();
@@ -149,8 +151,8 @@ fn check_alerts(alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule 
     AlertRule { labels: labels.clone(), cluster_label: cluster_label.clone(), watchdog }
 }
 
-fn check_rate(rate: &crds::SuccessRate, problems: &mut Problems) -> RateRule {
-    let field = |name: &str| format!("spec.analysis.successRate.{name}");
+fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> RateRule {
+    let field = |name: &str| format!("{path}.successRate.{name}");
     let crds::SuccessRate { minimum, good, total, min_requests, confidence } = rate;
     let message = "good and total must be set together; omit both to use the controller's default queries";
     problems.require(good.is_some() == total.is_some(), &field("good"), good.as_deref().unwrap_or(""), message);
@@ -164,18 +166,18 @@ fn check_rate(rate: &crds::SuccessRate, problems: &mut Problems) -> RateRule {
     RateRule { minimum: *minimum, queries, min_requests, confidence: *confidence }
 }
 
-fn check_schedule(analysis: &crds::Analysis, problems: &mut Problems) -> AnalysisSchedule {
+fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> AnalysisSchedule {
     let mut check_number = |name: &str, value: i64, min: i64, max: i64| {
-        problems.check_range(&format!("spec.analysis.{name}"), value, min, max);
+        problems.check_range(&format!("{path}.{name}"), value, min, max);
         // An out-of-range value was reported above, so the result is never used.
         u32::try_from(value).unwrap_or_default()
     };
     AnalysisSchedule {
-        interval_seconds: check_number("interval", analysis.interval, 5, 3600),
+        interval_seconds: check_number("interval", analysis.interval.0, 5, 3600),
         failure_limit: check_number("failureLimit", analysis.failure_limit, 0, 1000),
         min_samples: check_number("minSamples", analysis.min_samples, 1, 1000),
         on_no_data: analysis.on_no_data,
-        max_pause_seconds: check_number("maxPause", analysis.max_pause, 0, super::MAX_PAUSE_SECONDS),
+        max_pause_seconds: check_number("maxPause", analysis.max_pause.0, 0, crds::MAX_DURATION_SECONDS),
         background: analysis.background,
     }
 }

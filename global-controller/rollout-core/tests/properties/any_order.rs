@@ -685,9 +685,9 @@ proptest! {
         let never_healthy = |member: &String| sim.agents[member].never_healthy;
         let updated: Vec<String> = sim.agents.keys().filter(|member| assigned("Apply", member)).cloned().collect();
         let failed = updated.iter().filter(|member| never_healthy(member)).count();
-        prop_assert!(failed <= run.limits.failures + run.limits.concurrency, "{failed} bad members updated by {run:?}");
+        prop_assert!(failed <= run.stage().failure_limit + run.stage().concurrency_limit, "{failed} bad members updated by {run:?}");
         prop_assert!(matches!(run.phase, RunPhase::Succeeded | RunPhase::RolledBack), "{:?}", sim.waiting_on());
-        prop_assert!(run.phase == RunPhase::RolledBack || failed <= run.limits.failures);
+        prop_assert!(run.phase == RunPhase::RolledBack || failed <= run.stage().failure_limit);
         for member in sim.agents.keys() {
             let rolled_back = updated.contains(member) && (run.phase == RunPhase::RolledBack || never_healthy(member));
             prop_assert_eq!(assigned("Rollback", member), rolled_back, "{}", member);
@@ -710,7 +710,7 @@ proptest! {
         let mut sim = unattended(12, spec, |member| bad.contains(&member));
         let within_budget = |sim: &Simulation| {
             let run = sim.state.run().unwrap();
-            run.failures <= run.limits.failures + 1
+            run.failures() <= run.stage().failure_limit + 1
         };
         let bad_updates = |sim: &Simulation| sim.agents.iter().filter(|(_, agent)| agent.never_healthy && agent.has_applied()).count();
         for (member, unreachable, seconds) in partitions {
@@ -726,7 +726,7 @@ proptest! {
         }
         sim.run_to_completion();
         prop_assert!(within_budget(&sim), "{:?}", sim.state.run());
-        let limit = sim.state.run().unwrap().limits.failures;
+        let limit = sim.state.run().unwrap().stage().failure_limit;
         prop_assert!(bad_updates(&sim) <= limit + 1, "{} bad members were updated, {limit} may fail", bad_updates(&sim));
     }
 

@@ -194,7 +194,7 @@ fn rule_35_catch_up_failure_rolls_back_only_that_member_and_holds_over_budget() 
     }
     sim.run_to_completion();
     let catch_up = sim.state.catch_up.clone().unwrap();
-    assert!(catch_up.run.failures > catch_up.run.limits.failures, "{catch_up:?}");
+    assert!(catch_up.run.failures() > catch_up.run.stage().failure_limit, "{catch_up:?}");
     for member in ["m05", "m06", "m07"] {
         assert_eq!(sim.agents[member].live_images, Some(images("v1")), "{member}");
     }

@@ -37,7 +37,7 @@ fn retry_catch_up(sim: &mut Simulation) -> String {
 }
 
 fn catch_up_failures(sim: &Simulation) -> usize {
-    sim.state.catch_up.as_ref().map_or(0, |catch_up| catch_up.run.failures)
+    sim.state.catch_up.as_ref().map_or(0, |catch_up| catch_up.run.failures())
 }
 
 #[test]

@@ -9,7 +9,7 @@ fn fleet(count: usize, limit: Option<&str>, steps: &str) -> Simulation {
 }
 
 fn concurrency_limit(sim: &Simulation) -> usize {
-    sim.state.run().map_or(0, |run| run.limits.concurrency)
+    sim.state.run().map_or(0, |run| run.stage().concurrency_limit)
 }
 
 #[test]

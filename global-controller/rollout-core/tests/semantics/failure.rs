@@ -17,7 +17,7 @@ fn fleet(count: usize, max_failures: &str) -> Simulation {
 }
 
 fn failure_limit(sim: &Simulation) -> usize {
-    sim.state.run().map_or(0, |run| run.limits.failures)
+    sim.state.run().map_or(0, |run| run.stage().failure_limit)
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn corrupt_rollback_is_detected() {
     let quarantine = "a revision must be quarantined if and only if its run failed and is not being retried";
     assert_eq!(findings(|state| state.header.quarantine.push(state.run().unwrap().revision.clone())), [quarantine]);
     assert_eq!(
-        findings(|state| state.latest.as_mut().unwrap().run.failures = 1),
+        findings(|state| state.latest.as_mut().unwrap().run.stages[0].failures = 1),
         ["the run is progressing with 1 failures, 0 allowed"]
     );
     let found = findings(|state| {
@@ -179,7 +179,7 @@ fn run(decision: &mut Decision) -> &mut rollout_core::Run {
 fn assignments_violating_a_limit_or_the_quarantine_are_detected() {
     let soft = |corrupt: fn(&mut Simulation, &mut Decision)| assignment_findings(|_| {}, corrupt);
     assert_eq!(soft(|_, _| {}), [""; 0]);
-    assert_eq!(soft(|_, decision| run(decision).limits.concurrency = 1), ["2 members updating, 1 allowed"]);
+    assert_eq!(soft(|_, decision| run(decision).stages[0].concurrency_limit = 1), ["2 members updating, 1 allowed"]);
     assert_eq!(
         soft(|_, decision| run(decision).strategy.failure_rules.tolerance = crds::FailureTolerance::Strict),
         ["2 members may have failed, 0 allowed, and the tolerance is Strict"]

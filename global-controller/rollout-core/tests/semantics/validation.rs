@@ -44,7 +44,8 @@ fn invalid_workload_fields(workload: &str) -> Vec<String> {
 fn rule_03_reference_manifest_is_accepted_verbatim() {
     let rollout = parse(FRAGMENT).unwrap();
     assert_eq!(rollout.targets, ["prod-us-east", "prod-us-west"]);
-    let steps: Vec<(u8, u32)> = rollout.steps.iter().map(|step| (step.weight.percent(), step.pause_seconds)).collect();
+    let steps: Vec<(u8, u32)> =
+        rollout.pipeline.stages[0].steps.iter().map(|step| (step.weight.percent(), step.pause_seconds)).collect();
     assert_eq!(steps, [(10, 300), (50, 0)]);
     assert_eq!((rollout.payload, rollout.selector, rollout.paused), (None, None, false));
 }
@@ -52,8 +53,8 @@ fn rule_03_reference_manifest_is_accepted_verbatim() {
 #[test]
 fn rule_10_and_12_defaults_match_the_rules() {
     let rollout = parse(FRAGMENT).unwrap();
-    assert_eq!(rollout.soak_seconds, 300, "the longest pause");
-    assert_eq!(rollout.max_concurrency, IntOrPercent::Percent(10));
+    assert_eq!(rollout.pipeline.stages[0].soak_seconds, 300, "the longest pause");
+    assert_eq!(rollout.pipeline.stages[0].max_concurrency, IntOrPercent::Percent(10));
     assert_eq!(rollout.failures, rollout_core::FailureRules::default());
     assert_eq!(rollout.failures.progress_deadline_seconds, 600);
 }

@@ -24,6 +24,7 @@ impl Hub {
     pub fn facts(&self) -> HubInfo {
         let Self { spec, gone, finalizer_released, replaced, accepted, restored, member } = self;
         HubInfo {
+            dependencies: rollout_core::Dependencies::default(),
             spec: (!gone).then(|| spec.clone()),
             finalizer_removed: *finalizer_released,
             replaced: *replaced,

@@ -8,6 +8,7 @@ use super::{
     ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, Rejection, check_not_deleted, check_revision,
     format_author, is_handled, record_outcome, remaining_capacity, target_run,
 };
+use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
@@ -32,18 +33,13 @@ pub(in crate::decide) fn approve_step(draft: &mut Draft<'_>) -> bool {
     let limit = remaining_capacity(draft).min(MAX_ACTIONS_PER_DECISION);
     let approvals: Vec<&ActionInfo> = draft.inputs.actions.iter().filter(is_applicable).take(limit).collect();
     for action in &approvals {
-        let (run, step) = (action.spec.run, action.spec.step);
+        let (run, step) = (action.spec.run, format::capitalize(&format::step(&action.spec.stage, action.spec.step)));
         draft.emit_event(
             EventKind::Normal,
             "Approved",
-            &format!("Step {step} of run {run} approved {}", format_author(action)),
+            &format!("{step} of run {run} approved {}", format_author(action)),
         );
-        record_outcome(
-            draft,
-            action,
-            ActionOutcome::Applied,
-            &format!("Step {step} is approved, and the run continues"),
-        );
+        record_outcome(draft, action, ActionOutcome::Applied, &format!("{step} is approved, and the run continues"));
     }
     !approvals.is_empty()
 }
@@ -65,19 +61,25 @@ fn check_applicable(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Reject
     if !run.is_progressing() {
         return Err(Rejection(format!("Run {number} is no longer progressing, so there is nothing to approve")));
     }
-    let (requested_step, step) = (action.spec.step, run.step_number());
-    if usize::try_from(requested_step) != Ok(step) {
+    let step_number = format::status_count(run.step_number());
+    let step = format::step(run.stage_name(), step_number);
+    if (action.spec.stage.as_str(), action.spec.step) != (run.stage_name(), step_number) {
+        let requested = format::step(&action.spec.stage, action.spec.step);
         return Err(Rejection(format!(
-            "The approval is for step {requested_step}, but run {number} is at step {step}. Check that step and approve it if required."
+            "The approval is for {requested}, but run {number} is at {step}. Check that step and approve it if required."
         )));
     }
     if run.needs_approval() {
         return Ok(());
     }
     if run.is_past_steps() && !run.strategy.has_implicit_step() {
-        return Err(Rejection(format!("Only the soak of run {number} remains, so there is nothing to approve")));
+        return Err(Rejection(format!(
+            "Only the soak of run {number} remains{}, so there is nothing to approve",
+            format::in_stage(run.stage_name())
+        )));
     }
     Err(Rejection(format!(
-        "Step {step} of run {number} does not set approval: Required, so it continues automatically"
+        "{} of run {number} does not set approval: Required, so it continues automatically",
+        format::capitalize(&step)
     )))
 }

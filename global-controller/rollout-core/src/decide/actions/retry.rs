@@ -14,6 +14,7 @@ use super::{
     ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, format_author, hold_to_release,
     target_run,
 };
+use crate::analysis::window::window_failure;
 use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::decide::{build_assignment, gate};
@@ -34,9 +35,15 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     if targets_catch_up(draft, &run, action, payload) {
         return retry_catch_up(draft, action);
     }
-    check_revision(action, &payload.revision, "spec.workload")?;
+    check_revision(action, &payload.revision, if rollout.queued.is_some() { "the run" } else { "spec.workload" })?;
     if hold_to_release(draft, action)?.is_some() && run.is_progressing() && run.revision == payload.revision {
         return Ok(restart_from_first_step(draft, action, &run));
+    }
+    if run.revision == payload.revision
+        && run.phase == RunPhase::Succeeded
+        && window_failure(&draft.state, draft.inputs).is_some()
+    {
+        return Ok(restart_window(draft, action, &run));
     }
     let effect = if draft.state.header.quarantine.contains(&payload.revision) {
         check_finished(&run, payload)?;
@@ -94,7 +101,18 @@ fn restart_from_first_step(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run
         run.step = 0;
         run.phase = RunPhase::Updating;
     }
-    let effect = "The run restarts from its first step.";
+    let effect = format!("The run restarts from its first step{}.", format::in_stage(run.stage_name()));
+    emit_retried(draft, action, run, &effect);
+    ActionProgress::Applied(effect)
+}
+
+/// Discards the failed measurements of the rollback window.
+fn restart_window(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run) -> ActionProgress {
+    let now = draft.inputs.now;
+    if let Some(run) = draft.run_mut(CampaignKind::Latest) {
+        run.gating.background_since = now;
+    }
+    let effect = "The measurements of the rollback window restart.";
     emit_retried(draft, action, run, effect);
     ActionProgress::Applied(effect.to_owned())
 }
@@ -235,8 +253,16 @@ fn requeue_failed_members(draft: &mut Draft<'_>, kind: CampaignKind) {
         members.retain(|member| *member != name);
         members.push(name);
     }
-    let records = draft.state.members.clone();
-    if let Some(campaign) = draft.state.campaign_mut(kind) {
-        campaign.run.failures = campaign.failed_members(&records).len();
+    let inputs = draft.inputs;
+    let Some((campaign, records)) = draft.campaign_mut(kind) else { return };
+    let failed: Vec<_> =
+        campaign.failed_members(records).into_iter().filter_map(|name| records.get_key_value(name)).collect();
+    for stage in &mut campaign.run.stages {
+        stage.failures = 0;
     }
+    campaign.count_failures(failed.into_iter(), inputs);
+    campaign.count_stages(records, inputs);
+    campaign.run.retry = false;
+    // The members may have moved to other stages since they failed.
+    draft.has_more = true;
 }

@@ -9,7 +9,7 @@ use crds::{Payload, ReportOutcome, Revision, Verdict};
 
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
-use crate::{Address, Finding, MemberProblem, Millis, MissingSource, ShortList};
+use crate::{Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList};
 
 /// Fragments of API server errors that indicate an immutable field.
 const IMMUTABLE_FIELD_ERRORS: [&str; 4] =
@@ -215,9 +215,14 @@ impl WaitingOn {
             Self::Pause { until, members } => {
                 format!("Step paused until {}: {} healthy", format::time(*until), format::clusters(*members))
             }
-            Self::Approval { step, steps, members } => format!(
-                "Waiting for approval of step {step} of {steps}: {} healthy. To approve, run: kubectl clusterrollout approve {rollout} --step {step}",
-                format::clusters(*members)
+            Self::Approval { stage, step, steps, members } => format_approval(stage, (*step, *steps), *members, rollout),
+            Self::StageEmpty { stage } => format!(
+                "Stage {stage} has no clusters. A cluster must be selected by the rollout and match no earlier stage. Check the selectors and the labels of the MemberClusters, or set optional: true on the stage."
+            ),
+            Self::Dependency(wait) => format_dependency(wait),
+            Self::DegradedAfterSuccess { revision, cause, reason } => format!(
+                "Revision {} degraded after it succeeded: {cause}. Nothing was rolled back because {reason}. To roll back, run: kubectl clusterrollout rollback {rollout} --reason REASON",
+                revision.short()
             ),
             Self::Soak { until, members } => {
                 format!("Soaking until {}: {} healthy", format::time(*until), format::clusters(*members))
@@ -230,6 +235,40 @@ impl WaitingOn {
             ),
             Self::GateUnconfigured => "Cannot evaluate the gate after the pause: no metric source is configured. Add a source, or set gates.whenUnconfigured: TimerOnly in the controller configuration.".to_owned(),
             _ => "Waiting for the controller's next decision".to_owned(),
+        }
+    }
+}
+
+fn format_approval(stage: &str, (step, steps): (usize, usize), members: usize, rollout: &str) -> String {
+    let (subject, flags) = match (stage, step) {
+        ("", _) => (format!("of step {step} of {steps}"), format!("--step {step}")),
+        (_, 0) => (format!("to start stage {stage}"), format!("--stage {stage} --step 0")),
+        _ => (format!("of step {step} of {steps} in stage {stage}"), format!("--stage {stage} --step {step}")),
+    };
+    let healthy = if members == 0 { String::new() } else { format!(": {} healthy", format::clusters(members)) };
+    format!(
+        "Waiting for approval {subject}{healthy}. To approve, run: kubectl clusterrollout approve {rollout} {flags}"
+    )
+}
+
+fn format_dependency(wait: &DependencyWait) -> String {
+    match wait {
+        DependencyWait::Cycle(names) => {
+            format!("The dependencies form a cycle: {}. Remove one of them from spec.dependsOn.", names.join(" -> "))
+        }
+        DependencyWait::Missing(name) => {
+            format!("Dependency {name} does not exist. Create that rollout, or remove it from spec.dependsOn.")
+        }
+        DependencyWait::NotReady(name, None) => format!("Waiting for dependency {name}, which has no valid payload"),
+        DependencyWait::NotReady(name, Some(revision)) => {
+            format!("Waiting for dependency {name} to succeed with revision {} or a later one", revision.short())
+        }
+        DependencyWait::Failed(name, revision) => format!(
+            "Dependency {name} failed or was reverted, and must succeed with revision {} or a later one. Retry or fix that rollout, or remove it from spec.dependsOn.",
+            revision.short()
+        ),
+        DependencyWait::Settling => {
+            "Waiting a few seconds for dependencies that are applied at the same time".to_owned()
         }
     }
 }

@@ -10,12 +10,15 @@ use crds::{GateMode, RollbackMode, Verdict};
 
 use super::{PayloadDescription, WaitingOn};
 use crate::analysis::warnings::describe_preflight;
+use crate::analysis::window::{manual_rollback_reason, window_failure};
 use crate::analysis::{Finding, GateEvaluation, Preflight, missing_source};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::stability::Instability;
 use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
+use crate::planning::dependencies::dependency_wait;
+use crate::planning::stages::needs_extending_run;
 use crate::progress::reports::member_problem;
 use crate::progress::rollback::{RollbackCategory, members_without_known_good};
 use crate::progress::tally::{MemberCategory, describe_unhealthy, progress_deadline};
@@ -28,7 +31,7 @@ use crate::{
 
 /// Returns the reason the rollout is waiting, or `None` if it is done.
 pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
-    select_reason(&RolloutView::new(state, &inputs.not_before(state.header.decided_at)))
+    select_reason(&RolloutView::new(state, &state.effective_inputs(inputs)))
 }
 
 /// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
@@ -88,7 +91,9 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
         return Some(reason_before_start(state, rollout, inputs));
     };
     match run.phase {
-        RunPhase::Succeeded => return catch_up_reason(view, rollout, run),
+        RunPhase::Succeeded => {
+            return degraded_after_success(state, inputs).or_else(|| catch_up_reason(view, rollout, run));
+        }
         RunPhase::Finishing => return Some(finishing_reason(view, run)),
         _ if run.is_finished() => return None,
         _ => {}
@@ -100,6 +105,9 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
         let no_members = workload_missing_everywhere(state, run, inputs).or_else(|| claim_conflict(rollout, inputs));
         return Some(no_members.unwrap_or(WaitingOn::NoMembersSelected));
     }
+    if let Some(stage) = run.empty_stage() {
+        return Some(WaitingOn::StageEmpty { stage: stage.name.clone() });
+    }
     if let Some(source) = missing_source(rollout, &inputs.gates).filter(|_| !run.restoring) {
         return Some(WaitingOn::SourceMissing { source });
     }
@@ -108,6 +116,13 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
         .or_else(|| preflight_reason(view, run))
         .or_else(|| normal_progress(view, run));
     Some(waiting_reason.unwrap_or(WaitingOn::Decision))
+}
+
+/// Returns the waiting reason for a failure in the rollback window that does not start a rollback.
+pub(crate) fn degraded_after_success(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
+    let (run, reason) = (state.run_in_window()?, manual_rollback_reason(state, inputs)?);
+    let cause = window_failure(state, inputs)?.text;
+    Some(WaitingOn::DegradedAfterSuccess { revision: run.revision.clone(), cause, reason })
 }
 
 fn store_rebuilt(state: &RolloutState, inputs: &Inputs) -> WaitingOn {
@@ -153,11 +168,14 @@ fn catch_up_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Opti
     let pending = latest.pending_members(&state.members);
     if !run.allows_catch_up() {
         let members = latest.failed_members(&state.members).into_iter().map(str::to_owned).collect();
-        let (failures, allowed) = (run.failures, run.limits.failures);
+        let (failures, allowed) = (run.worst_stage().failures, run.worst_stage().failure_limit);
         return Some(WaitingOn::CatchUpHeld { failures, allowed, members, pending: pending.len() });
     }
     if pending.is_empty() {
         return claim_conflict(rollout, inputs).or_else(|| selection_reason(view, rollout, run));
+    }
+    if needs_extending_run(state, rollout, latest.unstarted_members(), inputs) {
+        return Some(reason_before_start(state, rollout, inputs));
     }
     let started: BTreeSet<&str> = latest.started_members().iter().map(String::as_str).collect();
     let (deferred, cordoned) = latest.deferred_members(&state.members, inputs);
@@ -200,7 +218,7 @@ pub(crate) fn catch_up_hold(view: &RolloutView<'_>, waiting: Option<&WaitingOn>)
     if !run.allows_catch_up() {
         let members = campaign.failed_members(records).into_iter().map(str::to_owned).collect();
         let (failures, allowed, pending) =
-            (run.failures, run.limits.failures, campaign.unassigned_members(records).len());
+            (run.worst_stage().failures, run.worst_stage().failure_limit, campaign.unassigned_members(records).len());
         return Some(WaitingOn::EarlierCatchUpHeld { failures, allowed, members, pending });
     }
     let problems_in = |category| view.problems(CampaignKind::CatchUp, category);
@@ -266,7 +284,9 @@ fn reason_before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs)
     // no approval depends on a contested one.
     let conflicted = (contested_count > 0
         && (state.header.runs_started == 0 || contested_count == selection.members.len()))
-        || has_irreplaceable_member(state, rollout, &selection.members, |name| contested.contains(name.as_str()));
+        || has_irreplaceable_member(state, rollout, &selection.members, inputs, |name| {
+            contested.contains(name.as_str())
+        });
     if !selection.missing.is_empty() {
         WaitingOn::TargetMissing { names: selection.missing.into_iter().collect() }
     } else if selection.members.is_empty() {
@@ -276,7 +296,7 @@ fn reason_before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs)
     } else if let Some(source) = missing_source(rollout, &inputs.gates) {
         WaitingOn::SourceMissing { source }
     } else if inputs.hub_fresh {
-        WaitingOn::Decision
+        dependency_wait(state, rollout, inputs).map_or(WaitingOn::Decision, WaitingOn::Dependency)
     } else {
         WaitingOn::HubUnreachable
     }
@@ -386,7 +406,7 @@ fn preflight_reason(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
     let preflight = Preflight::of(run, view.inputs).filter(|_| view.inputs.hub_fresh)?;
     let tally = view.tally(CampaignKind::Latest)?;
     let has_failed = || GateEvaluation::of(view.state, view.inputs).is_some_and(|gate| gate.failure().is_some());
-    if tally.count(MemberCategory::Ready) == 0 || tally.capacity(run) == 0 || has_failed() {
+    if !tally.can_update(run, run.stage_index) || has_failed() {
         return None;
     }
     if let Some(problem) = preflight.find_unresolved_control(view.state) {
@@ -447,16 +467,17 @@ fn unreachable_reason(view: &RolloutView<'_>, members: ShortList<String>, allowe
 /// Returns the waiting reason for started waves that lack evidence: too many members are unreachable, or none is
 /// healthy and reachable.
 fn missing_evidence(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
-    let (allowed, healthy) = (run.limits.unreachable, view.count(MemberCategory::Healthy));
+    let allowed = run.limits.unreachable;
+    let lacks_evidence = view.tally(CampaignKind::Latest)?.evidence(run) == 0 && run.step_number() > 0;
     let unreachable_count =
         view.count(MemberCategory::UnreachableAssigned) + view.count(MemberCategory::UnreachableUnassigned);
-    if unreachable_count > 0 && (healthy == 0 || unreachable_count > allowed) {
+    if unreachable_count > 0 && (lacks_evidence || unreachable_count > allowed) {
         let names = |category| view.names(CampaignKind::Latest, category);
         let members = names(MemberCategory::UnreachableAssigned).concat(names(MemberCategory::UnreachableUnassigned));
         return Some(unreachable_reason(view, members, allowed));
     }
     let cordoned = view.names(CampaignKind::Latest, MemberCategory::Cordoned);
-    (healthy == 0 && !cordoned.is_empty()).then_some(WaitingOn::Cordoned { members: cordoned })
+    (lacks_evidence && !cordoned.is_empty()).then_some(WaitingOn::Cordoned { members: cordoned })
 }
 
 /// Returns the waiting reason for an active gate that has failed or whose timer has expired.
@@ -537,9 +558,9 @@ fn earliest_deadline(view: &RolloutView<'_>, run: &Run, members: &ShortList<Memb
 
 /// Returns the waiting reason for members that occupy the concurrency slots that ready members need.
 fn no_capacity(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
-    let tally = view
-        .tally(CampaignKind::Latest)
-        .filter(|tally| tally.count(MemberCategory::Ready) > 0 && tally.capacity(run) == 0)?;
+    let tally = view.tally(CampaignKind::Latest).filter(|tally| {
+        tally.count(MemberCategory::Ready) > 0 && !(0..run.stages.len()).any(|stage| tally.can_update(run, stage))
+    })?;
     if let Some(members) = non_empty(view.problems(CampaignKind::Latest, MemberCategory::Unhealthy)) {
         return Some(no_longer_healthy(view, run, members));
     }

@@ -1,0 +1,64 @@
+//! Evaluates the rollback window, in which the analysis of a successful run continues (rule 58).
+
+use crds::{RollbackMode, Verdict};
+
+use super::ActiveGate;
+use super::received_alerts::alert_failure;
+use super::verdict::GateEvaluation;
+use crate::{Inputs, QueryEvidence, RolloutState};
+
+/// Returns the failed evaluation if the rollback window is open and an alert or a series has failed in it.
+pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<GateEvaluation> {
+    let run = state.run_in_window()?;
+    match alert_failure(run, state, inputs) {
+        Some((text, members)) => Some(GateEvaluation::failed(
+            format!("{text} during the rollback window"),
+            members,
+            QueryEvidence::default(),
+        )),
+        None => GateEvaluation::background_failure(run, state, inputs),
+    }
+}
+
+/// Returns why a failure in the rollback window is only reported, or `None` if it starts a rollback.
+pub(crate) fn manual_rollback_reason(state: &RolloutState, inputs: &Inputs) -> Option<&'static str> {
+    let run = state.successful_run()?;
+    let rules = inputs.desired.rollout().map_or(run.strategy.failure_rules, |rollout| rollout.failures);
+    if rules.mode == RollbackMode::Manual {
+        return Some("rollback.mode is Manual");
+    }
+    let is_first = state.header.last_success.as_ref()?.previous_revision.is_none();
+    (is_first && run.payload.manifests().is_some())
+        .then_some("a rollback would uninstall the first revision of the manifests")
+}
+
+/// Returns the verdict, the description and the queries of the worst result in an open rollback window.
+pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Option<Verdict>, String, QueryEvidence)> {
+    let run = state.run_in_window()?;
+    if let Some(failure) = window_failure(state, inputs) {
+        return Some((failure.verdict, failure.text, failure.evidence));
+    }
+    let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());
+    let severity = |verdict: Option<Verdict>| verdict.map_or(1, |verdict| if verdict == Verdict::Pass { 0 } else { 2 });
+    let gates = run.background_gates();
+    let results = gates.iter().filter_map(|gate| {
+        let active = ActiveGate::in_background(run, gate);
+        if let Some(gap) = active.alert_gap(state, inputs) {
+            return Some(without_queries(Verdict::NoData, &gap));
+        }
+        if active.gate.metrics.is_empty() {
+            return Some(without_queries(Verdict::Pass, "no matching alert is firing"));
+        }
+        let worst = active.series(state, inputs).into_iter().max_by_key(|series| severity(series.verdict()))?;
+        // A failed measurement within the failure limit does not fail the gate.
+        let verdict =
+            worst.verdict().map(|verdict| if verdict == Verdict::Fail { Verdict::Inconclusive } else { verdict });
+        Some((verdict, worst.describe(), worst.query_evidence()))
+    });
+    let unmeasured = "nothing is measured during the rollback window: it needs an analysis or a default metric source, and a reachable cluster with pods";
+    Some(
+        results
+            .max_by_key(|(verdict, ..)| severity(*verdict))
+            .unwrap_or_else(|| without_queries(Verdict::NoData, unmeasured)),
+    )
+}

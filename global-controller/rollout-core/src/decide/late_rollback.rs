@@ -1,0 +1,112 @@
+//! Rolls back a run that has succeeded, on request or after a failure in its rollback window (rules 57 and 58).
+//!
+//! The rollback undoes what the success recorded in the header. The members then count as updated again, and the usual
+//! rollback restores them.
+
+use crds::RunOutcome;
+
+use super::draft::Draft;
+use super::{failures, gate, start};
+use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
+use crate::common::format;
+use crate::model::campaign::CampaignKind;
+use crate::model::decision::EventKind;
+use crate::{Campaign, FailureCause, Rollout, Run, RunFailure, RunPhase};
+
+/// Opens the rollback window of the latest run, or adapts its length to the spec of the same revision.
+pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
+    let (now, can_roll_back) = (draft.inputs.now, draft.state.header.last_success.is_some());
+    let revision = rollout.payload.as_ref().map(|payload| &payload.revision);
+    let follows_spec =
+        |run: &&mut Run| can_roll_back && run.phase == RunPhase::Succeeded && Some(&run.revision) == revision;
+    let Some(run) = draft.run_mut(CampaignKind::Latest).filter(follows_spec) else { return };
+    // An expedited run can succeed before its first measurement.
+    let skipped_seconds = if run.expedited_by.is_some() { run.pipeline.longest_pause() } else { 0 };
+    let ends_at = run.finished_at.unwrap_or(now) + i64::from(rollout.window_seconds.max(skipped_seconds)) * 1000;
+    if let Some(open) = &mut run.gating.window_ends_at {
+        *open = ends_at;
+    } else if ends_at > now {
+        (run.gating.window_ends_at, run.gating.background_since) = (Some(ends_at), now);
+        let message =
+            format!("Rollback window of revision {} is open until {}", run.revision.short(), format::time(ends_at));
+        draft.emit_event(EventKind::Normal, "RollbackWindowStarted", &message);
+        gate::sync_gate(draft);
+    }
+}
+
+/// Starts the rollback if the analysis has failed in the rollback window, and otherwise closes an expired window.
+pub(super) fn check_window(draft: &mut Draft<'_>) {
+    let Draft { state, inputs, has_more, .. } = &*draft;
+    let Some(run) = state.run_in_window().filter(|_| !has_more) else { return };
+    if manual_rollback_reason(state, inputs).is_none()
+        && let Some(failed) = window_failure(state, inputs)
+    {
+        let failure =
+            RunFailure { cause: FailureCause::Gate, evidence: Some(failed.evidence), ..RunFailure::default() };
+        roll_back_last_success(draft, &failed.text, failure);
+    } else if run.gating.window_ends_at.is_some_and(|ends_at| ends_at <= inputs.now) {
+        let result = window_result(state, inputs).map(|(_, text, _)| text).unwrap_or_default();
+        close_window(draft, &format!(". Last result: {result}"));
+    }
+}
+
+/// Records that a later run has changed `member`, whose previous state is now the accepted revision.
+pub(super) fn forget_last_success(draft: &mut Draft<'_>, member: &str) {
+    if draft.state.run_in_window().is_some() {
+        close_window(draft, &format!(", because run {} is updating cluster {member}", draft.state.header.runs_started));
+    }
+    draft.state.header.last_success = None;
+}
+
+fn close_window(draft: &mut Draft<'_>, detail: &str) {
+    let state = &mut draft.state;
+    let replaced = state.header.last_success.as_mut().and_then(|success| success.run.as_deref_mut());
+    let Some(run) = replaced.or(state.latest.as_mut().map(|latest| &mut latest.run)) else { return };
+    run.gating.window_ends_at = None;
+    let message = format!("Rollback window of revision {} ended{detail}", run.revision.short());
+    draft.emit_event(EventKind::Normal, "RollbackWindowEnded", &message);
+}
+
+/// Starts the rollback of the last successful run, and returns a description of its effect.
+pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure: RunFailure) -> String {
+    let header = &mut draft.state.header;
+    let Some(success) = header.last_success.take() else { return String::new() };
+    let accepted = success
+        .previous_revision
+        .as_ref()
+        .map(|revision| format!(", and revision {} is accepted again", revision.short()));
+    (header.accepted_revision, header.accepted_stages) = (success.previous_revision, success.previous_stages);
+    header.settled_run = success.previous_settled_run;
+    let number = success.run.as_ref().map_or(header.runs_started, |run| run.number);
+    if let Some(run) = success.run {
+        reinstate_run(draft, *run);
+    }
+    failures::stop_and_quarantine(draft, RunPhase::RollingBack);
+    (draft.has_more, draft.needs_replan) = (true, true);
+    let Some(run) = draft.run_mut(CampaignKind::Latest) else { return String::new() };
+    (run.finished_at, run.gating.window_ends_at) = (None, None);
+    let message = format::truncate_middle(cause, format::MAX_MESSAGE_CHARS / 2);
+    run.failure = RunFailure { after_success: true, message, ..failure };
+    let effect = format!(
+        "All clusters are being rolled back. Revision {} is quarantined{}.",
+        run.revision.short(),
+        accepted.unwrap_or_default()
+    );
+    draft.emit_event(
+        EventKind::Warning,
+        "RollbackStarted",
+        &format!("Rolling back successful run {number}: {cause}. {effect}"),
+    );
+    effect
+}
+
+/// Makes a successful run the latest one again. It gets a new number, because members have seen a later run.
+fn reinstate_run(draft: &mut Draft<'_>, run: Run) {
+    let (number, mut generation) = (draft.state.header.runs_started + 1, 0);
+    if let Some(entry) = draft.state.history.runs.iter_mut().find(|entry| entry.number == run.number) {
+        (entry.outcome, generation) = (Some(RunOutcome::RolledBack), entry.generation);
+        entry.reason = format!("succeeded, and was rolled back in run {number}");
+    }
+    let run = Run { number, started_at: draft.inputs.now, ..run };
+    start::replace_latest(draft, Campaign::new(run, draft.state.planned_members().to_vec()), generation);
+}

@@ -1,0 +1,115 @@
+//! Starts runs, and keeps track of a revision that waits for its run.
+
+use super::draft::Draft;
+use super::stages;
+use crate::common::format;
+use crate::model::decision::EventKind;
+use crate::planning::approvals::order_canaries_first;
+use crate::planning::dependencies::prerequisites;
+use crate::{Campaign, GateSettings, Millis, Payload, Rollout, Run, Strategy};
+
+/// Records the queue and the dependencies of the spec's revision, and forgets that another revision was expedited.
+pub(super) fn track_newest_revision(draft: &mut Draft<'_>, rollout: &Rollout) {
+    if !draft.inputs.hub_fresh {
+        return;
+    }
+    draft.state.header.prerequisites = prerequisites(&draft.state, rollout, draft.inputs);
+    let header = &mut draft.state.header;
+    header.expedited.take_if(|(revision, _)| Some(&*revision) != rollout.newest_revision());
+    let replaced = std::mem::replace(&mut header.queued, rollout.queued.clone());
+    if let Some(queued) = rollout.queued.as_ref().filter(|_| replaced != rollout.queued) {
+        let suffix =
+            replaced.map(|old| format!(". It replaces revision {}, which never ran.", old.short())).unwrap_or_default();
+        let message = format!("Revision {} is queued until run {} ends{suffix}", queued.short(), header.runs_started);
+        draft.emit_event(EventKind::Normal, "RevisionQueued", &message);
+    }
+}
+
+/// Creates a run that is at its first stage and has not started a wave.
+pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: &GateSettings, now: Millis) -> Run {
+    let mut run = Run { strategy: Strategy::of(rollout), ..Run::new(number, payload.clone(), now) };
+    run.gating.defaults = Some(gates.defaults(None, rollout.pipeline.needs_source()));
+    run.gating.background_since = now;
+    run.set_pipeline(&rollout.pipeline, |_| false);
+    run
+}
+
+/// Creates the campaign of the next run. With `extending`, it repeats no stage that the accepted revision has passed.
+pub(super) fn new_campaign(
+    draft: &Draft<'_>,
+    rollout: &Rollout,
+    payload: &Payload,
+    members: &[String],
+    extending: bool,
+) -> Campaign {
+    let Draft { state, inputs, .. } = draft;
+    let mut run = new_run(state.header.runs_started + 1, rollout, payload, &inputs.gates, inputs.now);
+    run.extending = extending;
+    run.gating.skips_preflight = !extending && state.header.accepted_revision.as_ref() == Some(&run.revision);
+    let mut campaign = Campaign::new(run, order_canaries_first(state, rollout, members.to_vec(), inputs));
+    campaign.count_stages(&state.members, inputs);
+    if extending {
+        campaign.run.open_accepted_stages(&state.header.accepted_stages);
+    }
+    campaign
+}
+
+/// Makes `campaign` the latest run, which supersedes a run in progress.
+pub(super) fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: Campaign) {
+    let run = &mut campaign.run;
+    if let Some(unsettled) = draft.state.run().filter(|run| run.number > draft.state.header.settled_run) {
+        run.orphaned_clusters.clone_from(&unsettled.orphaned_clusters);
+    }
+    run.expedited_by = draft.state.header.expedited.take().map(|(_, user)| user);
+    record_superseded_run(draft, run);
+    let (number, revision, total) = (run.number, run.revision.short(), format::clusters(campaign.members.len()));
+    let message = if run.restoring {
+        format!("Run {number} started: confirming accepted revision {revision} on {total}")
+    } else if run.extending {
+        format!("Run {number} started: a stage that accepted revision {revision} has not passed now has clusters")
+    } else {
+        format!("Run {number} started: updating {total} to revision {revision}")
+    };
+    draft.emit_event(EventKind::Normal, "RunStarted", &message);
+    let (is_restoring, is_extending) = (run.restoring, run.extending);
+    replace_latest(draft, campaign, rollout.generation);
+    if !is_restoring {
+        stages::start_next_stage(draft);
+    }
+    // Members may be waiting to catch up in the stages that have succeeded.
+    draft.has_more |= is_extending;
+}
+
+/// Replaces the latest run, and keeps the old one if it can still be rolled back.
+pub(super) fn replace_latest(draft: &mut Draft<'_>, campaign: Campaign, generation: i64) {
+    let state = &mut draft.state;
+    state.header.runs_started = campaign.run.number;
+    state.header.epoch = draft.inputs.recovery.as_ref().map_or(0, |recovery| recovery.epoch);
+    state.history.record_start(&campaign.run, generation);
+    state.catch_up = None;
+    if let Some((replaced, success)) = state.latest.replace(campaign).zip(state.header.last_success.as_mut()) {
+        success.run.get_or_insert_with(|| Box::new(replaced.run));
+    }
+}
+
+/// Emits the Events for a run in progress that `next` supersedes, and counts the runs that left members behind.
+fn record_superseded_run(draft: &mut Draft<'_>, next: &Run) {
+    let count = std::mem::take(&mut draft.state.header.superseded_runs);
+    let Some(superseded) = draft.state.latest.as_ref().filter(|latest| latest.run.is_progressing()) else { return };
+    let message = format!(
+        "Run {} (revision {}) superseded by run {} (revision {})",
+        superseded.run.number,
+        superseded.run.revision.short(),
+        next.number,
+        next.revision.short()
+    );
+    let left_behind = superseded.unassigned_members(&draft.state.members);
+    let names = format::named_clusters(&left_behind);
+    if !left_behind.is_empty() {
+        draft.state.header.superseded_runs = count.saturating_add(1);
+    }
+    draft.emit_event(EventKind::Normal, "Superseded", &message);
+    if let Some(warning) = draft.state.starvation_warning() {
+        draft.emit_event(EventKind::Warning, "ClustersLeftBehind", &format!("No update reached {names}. {warning}."));
+    }
+}

@@ -1,0 +1,181 @@
+//! The validated stages and steps of a rollout (rule 54).
+
+use std::collections::BTreeMap;
+
+use crds::{Approval, ClusterSelector, IntOrPercent, WaveOrder};
+use serde::{Deserialize, Serialize};
+
+use crate::Analysis;
+
+/// The stages that a revision passes through, with their order of members and their analysis.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Pipeline {
+    /// The 1 to 17 stages. The last one has all remaining members: it is `canary`, or the implicit last stage.
+    pub stages: Vec<Stage>,
+    /// The priority and failure domains that determine the update order within a stage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<WaveOrder>,
+    /// The analysis of the stages that have none of their own. `None` uses the configured defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub analysis: Option<Analysis>,
+}
+
+/// One stage, with its defaults resolved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Stage {
+    /// The name. Empty for `canary`.
+    pub name: String,
+    /// The position of each member that the stage lists by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub targets: BTreeMap<String, usize>,
+    /// Matches additional members by label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<ClusterSelector>,
+    /// Whether the stage is skipped if it has no members.
+    pub optional: bool,
+    /// The explicit steps, with non-decreasing weights. `approvalBefore` is a first step of [`Weight::ZERO`].
+    pub steps: Vec<Step>,
+    /// The seconds for which the stage must stay healthy at its end.
+    pub soak_seconds: u32,
+    /// The maximum number of members updating at once.
+    pub max_concurrency: IntOrPercent,
+    /// The number of members that may fail before the run fails.
+    pub max_failures: IntOrPercent,
+    /// The stage's own analysis.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub analysis: Option<Analysis>,
+}
+
+impl Pipeline {
+    /// Returns the index of the first stage that matches a member.
+    pub(crate) fn position_of(&self, member: &str, labels: &BTreeMap<String, String>) -> usize {
+        let matches = |stage: &Stage| {
+            stage.targets.contains_key(member)
+                || stage.selector.as_ref().is_some_and(|selector| selector.selects(member, labels))
+        };
+        self.stages.iter().position(matches).unwrap_or(self.stages.len().saturating_sub(1))
+    }
+
+    /// Returns the stage with this name.
+    pub(crate) fn stage(&self, name: &str) -> Option<&Stage> {
+        self.stages.iter().find(|stage| stage.name == name)
+    }
+
+    /// Returns the analysis for the members of a stage.
+    pub(crate) fn analysis_of(&self, stage: &str) -> Option<&Analysis> {
+        self.stage(stage).and_then(|stage| stage.analysis.as_ref()).or(self.analysis.as_ref())
+    }
+
+    /// Returns every analysis in the spec, each with the path of its field.
+    pub fn analyses(&self) -> impl Iterator<Item = (String, &Analysis)> {
+        let of_stages = self.stages.iter().enumerate().filter_map(|(index, stage)| {
+            stage.analysis.as_ref().map(|own| (format!("spec.rolloutStrategy.stages[{index}].analysis"), own))
+        });
+        self.analysis.iter().map(|analysis| ("spec.analysis".to_owned(), analysis)).chain(of_stages)
+    }
+
+    /// Returns whether the analysis of any stage queries a configured Prometheus source.
+    pub(crate) fn needs_source(&self) -> bool {
+        self.stages.iter().any(|stage| self.analysis_of(&stage.name).is_none_or(Analysis::needs_source))
+    }
+
+    /// Returns the longest pause or soak of any stage, in seconds.
+    pub(crate) fn longest_pause(&self) -> u32 {
+        self.stages.iter().map(Stage::longest_pause).max().unwrap_or(0)
+    }
+}
+
+impl Stage {
+    /// Returns the longest pause or the soak, in seconds.
+    pub(crate) fn longest_pause(&self) -> u32 {
+        self.steps.iter().map(|step| step.pause_seconds).fold(self.soak_seconds, u32::max)
+    }
+
+    /// Returns the weight of each approval, in ascending order.
+    pub(crate) fn approvals(&self) -> impl Iterator<Item = Weight> {
+        self.steps.iter().filter(|step| step.approval.is_some()).map(|step| step.weight)
+    }
+
+    /// Returns whether members may catch up to an accepted revision that has succeeded in the stages `passed`. Every
+    /// accepted revision has passed `canary`, and a stage without steps and soak is the same as a catch-up.
+    pub(crate) fn allows_catch_up(&self, passed: &[String]) -> bool {
+        self.name.is_empty() || passed.contains(&self.name) || (self.steps.is_empty() && self.soak_seconds == 0)
+    }
+}
+
+/// One explicit step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Step {
+    /// The cumulative percentage of members.
+    pub weight: Weight,
+    /// The seconds to wait after all members of the step are healthy. With 0, the run continues immediately.
+    pub pause_seconds: u32,
+    /// The approval required after the pause. If `None`, the run continues automatically.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approval: Option<Approval>,
+    /// Whether the step exists only in a run, because an edit removed an approval that the run still needed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retained: bool,
+}
+
+impl Step {
+    /// Returns the shortest pause after new members are updated, and the sum of all pauses, in seconds. Returns `None`
+    /// if nothing pauses. The soak counts as the shortest pause only if no step pauses.
+    pub(crate) fn pause_bounds(steps: &[Self], soak_seconds: u32) -> Option<(u32, u32)> {
+        // A step that repeats a weight adds no members.
+        let waves = steps.chunk_by(|step, next| step.weight == next.weight);
+        let pauses = waves.filter_map(|steps| steps.iter().map(|step| step.pause_seconds).find(|seconds| *seconds > 0));
+        let shortest = pauses.min().or((soak_seconds > 0).then_some(soak_seconds))?;
+        Some((shortest, steps.iter().map(|step| step.pause_seconds).fold(soak_seconds, u32::saturating_add)))
+    }
+}
+
+/// A cumulative percentage of members, from 0 to 100.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "i64", into = "i64")]
+pub struct Weight(u8);
+
+/// The error returned when a number is not a valid [`Weight`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid weight {0}: must be 0 to 100")]
+pub struct WeightError(i64);
+
+impl Weight {
+    /// No members. This is the weight of `approvalBefore`.
+    pub const ZERO: Self = Self(0);
+    /// The lowest weight of a step in the spec.
+    pub const MIN: Self = Self(1);
+    /// All members. This is the weight of the implicit final step.
+    pub const FULL: Self = Self(100);
+
+    /// Returns the percentage, from 0 to 100.
+    pub fn percent(self) -> u8 {
+        self.0
+    }
+
+    /// Returns how many of `total` members a step of this weight covers: `ceil(weight × total / 100)`, which is at
+    /// least 1 unless a factor is 0.
+    pub fn of(self, total: usize) -> usize {
+        (total * usize::from(self.0)).div_ceil(100)
+    }
+}
+
+impl TryFrom<i64> for Weight {
+    type Error = WeightError;
+
+    fn try_from(percent: i64) -> Result<Self, WeightError> {
+        match u8::try_from(percent) {
+            Ok(valid @ 0..=100) => Ok(Self(valid)),
+            _ => Err(WeightError(percent)),
+        }
+    }
+}
+
+impl From<Weight> for i64 {
+    fn from(weight: Weight) -> Self {
+        Self::from(weight.0)
+    }
+}

@@ -1,0 +1,81 @@
+//! Decides whether the dependencies of a rollout let its next run start (rule 60).
+
+use std::collections::BTreeMap;
+
+use crds::Revision;
+
+use crate::{DependencyInfo, Inputs, Millis, Prerequisites, Rollout, RolloutState};
+
+/// How long after a payload a change to a dependency counts as part of the same release. `kubectl apply`, Helm and
+/// `GitOps` tools write the objects of one commit within seconds, in an order that users rarely control.
+const SETTLE_MILLIS: Millis = 5_000;
+
+/// The reason that dependencies keep a run from starting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DependencyWait {
+    /// The dependencies form this cycle of names.
+    Cycle(Vec<String>),
+    /// No rollout has this name.
+    Missing(String),
+    /// The named dependency has not succeeded with this revision. `None` if it has no valid payload.
+    NotReady(String, Option<Revision>),
+    /// The named dependency will not succeed with this revision unless a user acts.
+    Failed(String, Revision),
+    /// The payload was set just now, so a dependency may still be created or changed.
+    Settling,
+}
+
+/// Returns what the spec's revision requires of its dependencies, starting from the record in the header.
+pub(crate) fn prerequisites(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<Prerequisites> {
+    let revision = rollout.newest_revision().filter(|_| !rollout.depends_on.is_empty())?;
+    let recorded = state.header.prerequisites.as_ref().filter(|recorded| recorded.revision == *revision);
+    let not_before = recorded.map_or(inputs.now + SETTLE_MILLIS, |recorded| recorded.not_before);
+    let mut rollouts = BTreeMap::new();
+    for (name, current) in &inputs.hub.dependencies.rollouts {
+        let still_applies = |required: &&DependencyInfo| {
+            required.uid == current.uid && (inputs.now >= not_before || !required.satisfies(required))
+        };
+        let required =
+            recorded.and_then(|recorded| recorded.rollouts.get(name)).filter(still_applies).unwrap_or(current);
+        if required.revision.is_some() {
+            rollouts.insert(name.clone(), required.clone());
+        }
+    }
+    Some(Prerequisites { revision: revision.clone(), not_before, rollouts })
+}
+
+/// Returns why the dependencies keep a run of the spec's revision from starting, if they do.
+pub(crate) fn dependency_wait(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> Option<DependencyWait> {
+    let Prerequisites { revision, not_before, rollouts: required } = prerequisites(state, rollout, inputs)?;
+    let dependencies = &inputs.hub.dependencies;
+    if state.header.accepted_revision == Some(revision) {
+        return None;
+    }
+    if !dependencies.cycle.is_empty() {
+        return Some(DependencyWait::Cycle(dependencies.cycle.clone()));
+    }
+    let is_settling = inputs.now < not_before;
+    let wait_for = |name: &String| {
+        let Some(current) = dependencies.rollouts.get(name) else {
+            // A hold would make Helm and Flux give up on a release whose objects are still being applied.
+            return Some(if is_settling { DependencyWait::Settling } else { DependencyWait::Missing(name.clone()) });
+        };
+        let required = required.get(name);
+        let has_stopped =
+            current.is_quarantined || (current.revision.is_some() && current.revision == current.accepted_revision);
+        match required.and_then(|required| required.revision.clone()) {
+            _ if required.is_some_and(|required| current.satisfies(required)) => None,
+            Some(revision) if has_stopped && !is_settling => Some(DependencyWait::Failed(name.clone(), revision)),
+            revision => Some(DependencyWait::NotReady(name.clone(), revision)),
+        }
+    };
+    let waits = rollout.depends_on.iter().filter_map(wait_for);
+    waits.min_by_key(|wait| !wait.is_hold()).or(is_settling.then_some(DependencyWait::Settling))
+}
+
+impl DependencyWait {
+    /// Returns whether the wait does not end unless a user acts.
+    pub(crate) fn is_hold(&self) -> bool {
+        matches!(self, Self::Cycle(_) | Self::Missing(_) | Self::Failed(..))
+    }
+}

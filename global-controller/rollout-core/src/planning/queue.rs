@@ -1,0 +1,57 @@
+//! Hides a queued revision from the run in progress (rule 56).
+
+use std::sync::Arc;
+
+use crds::OnNewRevision;
+
+use crate::{DesiredState, FailureRules, Inputs, Payload, Rollout, RolloutState, Run};
+
+/// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
+const SUPERSEDED_RUNS_WARNING: u32 = 3;
+
+impl RolloutState {
+    /// Returns the inputs as decisions and the status see them. Their time is not before the last decision. While a
+    /// revision is queued, the spec has the payload, strategy and analysis of the current run, so that no other code
+    /// needs to know about the queue.
+    pub fn effective_inputs(&self, inputs: &Inputs) -> Inputs {
+        let mut effective = inputs.not_before(self.header.decided_at);
+        if let Some((run, rollout)) = self.run_ahead_of_queue(inputs).zip(inputs.desired.rollout())
+            && let Some(queued) = &rollout.payload
+        {
+            let FailureRules { mode, scope, rollback_concurrency, .. } = rollout.failures;
+            let content = run.payload.with_if_missing(queued.content.if_missing());
+            let rollout = Rollout {
+                payload: Some(Payload { revision: run.revision.clone(), content }),
+                queued: Some(queued.revision.clone()),
+                pipeline: Arc::clone(&run.pipeline),
+                failures: FailureRules { mode, scope, rollback_concurrency, ..run.strategy.failure_rules },
+                ..Rollout::clone(rollout)
+            };
+            effective.desired = DesiredState::Present { rollout: Arc::new(rollout) };
+        }
+        effective
+    }
+
+    /// Returns the run that the spec's revision is queued behind, if any.
+    pub(crate) fn run_ahead_of_queue(&self, inputs: &Inputs) -> Option<&Run> {
+        let rollout = inputs.desired.rollout().filter(|rollout| rollout.on_new_revision == OnNewRevision::Queue)?;
+        let revision = &rollout.payload.as_ref()?.revision;
+        let run = self.run().filter(|run| run.revision != *revision && run.is_progressing() && !run.restoring)?;
+        let is_expedited = self.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision);
+        // A run from a store backup may be outdated, and one that was adopted without its spec cannot continue.
+        let is_usable = inputs.recovery.as_ref().is_none_or(|recovery| recovery.epoch == self.header.epoch)
+            && !run.pipeline.stages.is_empty()
+            && run.has_complete_payload();
+        (is_usable && !is_expedited && !self.is_revert(revision)).then_some(run)
+    }
+
+    /// Returns a warning if several runs in a row were superseded before they reached all members.
+    pub(crate) fn starvation_warning(&self) -> Option<String> {
+        let count = self.header.superseded_runs;
+        (count >= SUPERSEDED_RUNS_WARNING).then(|| {
+            format!(
+                "The last {count} runs were superseded before they reached all clusters. To let each run finish, set spec.rolloutStrategy.onNewRevision to Queue"
+            )
+        })
+    }
+}

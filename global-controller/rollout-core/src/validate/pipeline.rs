@@ -1,0 +1,130 @@
+//! Validates the stages and their analysis. `canary` becomes a single stage.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::{ClusterScopeRolloutSpec, IMPLICIT_STAGE};
+
+use super::analysis::{check_analysis, check_ranges};
+use super::{Problems, check_budget, check_concurrency, check_targets};
+use crate::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, Weight};
+
+/// The maximum number of stages in the spec.
+const MAX_STAGES: usize = 16;
+/// The maximum number of explicit steps in a stage.
+const MAX_STEPS: usize = 32;
+
+/// Parses the stages and adds any errors to `problems`. The result must not be used if there are errors.
+pub(super) fn check_pipeline(spec: &ClusterScopeRolloutSpec, problems: &mut Problems) -> Pipeline {
+    let (strategy, field) = (&spec.rollout_strategy, STAGES_LIMIT.field);
+    let has_one_form = strategy.canary.is_some() == strategy.stages.is_empty();
+    problems.require(has_one_form, "spec.rolloutStrategy", "", "must set exactly one of canary and stages");
+    problems.check_count(field, strategy.stages.len(), 0..=MAX_STAGES, "must have at most 16 stages");
+    let fits = problems.check_size(STAGES_LIMIT, JsonSize::of_value(&strategy.stages));
+    let implicit = Stage {
+        name: IMPLICIT_STAGE.to_owned(),
+        targets: BTreeMap::new(),
+        selector: None,
+        optional: true,
+        steps: Vec::new(),
+        soak_seconds: 0,
+        max_concurrency: strategy.max_concurrency,
+        max_failures: strategy.max_failures,
+        analysis: None,
+    };
+    let (mut stages, mut names) = (Vec::new(), BTreeSet::from([IMPLICIT_STAGE]));
+    for (index, stage) in strategy.stages.iter().enumerate().filter(|_| fits) {
+        let field = format!("{field}[{index}]");
+        problems.require(
+            names.insert(&stage.name),
+            &format!("{field}.name"),
+            &stage.name,
+            "is reserved or already in use",
+        );
+        stages.push(check_stage(&field, stage, &implicit, problems));
+    }
+    stages.push(match &strategy.canary {
+        Some(canary) => check_canary(canary, implicit, problems),
+        None => implicit,
+    });
+    let analysis = spec.analysis.as_ref().map(|analysis| check_analysis("spec.analysis", analysis, problems));
+    if let Some(analysis) = &analysis {
+        for stage in stages.iter().filter(|stage| stage.analysis.is_none()) {
+            check_ranges("spec.analysis", analysis, stage, problems);
+        }
+    }
+    Pipeline { stages, order: strategy.order.clone(), analysis }
+}
+
+fn check_canary(canary: &crds::Canary, defaults: Stage, problems: &mut Problems) -> Stage {
+    let field = "spec.rolloutStrategy.canary.steps";
+    problems.check_count(field, canary.steps.len(), 1..=MAX_STEPS, "must have 1 to 32 steps");
+    let steps = check_steps(field, &canary.steps, problems);
+    let soak_seconds = check_soak("spec.rolloutStrategy.canary.soakSeconds", canary.soak_seconds, &steps, problems);
+    Stage { name: String::new(), optional: false, steps, soak_seconds, ..defaults }
+}
+
+fn check_stage(path: &str, spec: &crds::Stage, defaults: &Stage, problems: &mut Problems) -> Stage {
+    let field = |name: &str| format!("{path}.{name}");
+    problems.check_dns_label(&field("name"), &spec.name);
+    check_targets(path, &spec.target_clusters, spec.cluster_selector.as_ref(), problems);
+    if let Some(limit) = spec.max_concurrency {
+        check_concurrency(&field("maxConcurrency"), limit, problems);
+    }
+    if let Some(limit) = spec.max_failures {
+        check_budget(&field("maxFailures"), limit, problems);
+    }
+    problems.check_count(&field("steps"), spec.steps.len(), 0..=MAX_STEPS, "must have at most 32 steps");
+    let mut steps = check_steps(&field("steps"), &spec.steps, problems);
+    if spec.approval_before.is_some() {
+        steps.insert(
+            0,
+            Step { weight: Weight::ZERO, pause_seconds: 0, approval: spec.approval_before, retained: false },
+        );
+    }
+    let stage = Stage {
+        name: spec.name.clone(),
+        targets: spec.target_clusters.iter().cloned().zip(0..).collect(),
+        selector: spec.cluster_selector.clone(),
+        optional: spec.optional,
+        soak_seconds: check_soak(&field("soak"), spec.soak.map(|soak| soak.0), &steps, problems),
+        steps,
+        max_concurrency: spec.max_concurrency.unwrap_or(defaults.max_concurrency),
+        max_failures: spec.max_failures.unwrap_or(defaults.max_failures),
+        analysis: spec.analysis.as_ref().map(|analysis| check_analysis(&field("analysis"), analysis, problems)),
+    };
+    if let Some(analysis) = &stage.analysis {
+        let message = "must be set unless a step has a pause, because the stage's analysis is measured during it";
+        problems.require(stage.longest_pause() > 0, &field("soak"), "0", message);
+        check_ranges(&field("analysis"), analysis, &stage, problems);
+    }
+    stage
+}
+
+fn check_steps(field: &str, steps: &[crds::Step], problems: &mut Problems) -> Vec<Step> {
+    let mut parsed = Vec::new();
+    let mut previous_weight = i32::MIN;
+    for (index, step) in steps.iter().enumerate() {
+        let weight_field = format!("{field}[{index}].setWeight");
+        let text = step.set_weight.to_string();
+        let weight = Weight::try_from(i64::from(step.set_weight)).ok().filter(|weight| *weight >= Weight::MIN);
+        problems.require(weight.is_some(), &weight_field, &text, "must be 1 to 100");
+        problems.require(
+            step.set_weight >= previous_weight,
+            &weight_field,
+            &text,
+            "must not decrease from one step to the next",
+        );
+        previous_weight = step.set_weight;
+        let pause_seconds =
+            problems.check_seconds(&format!("{field}[{index}].pause"), step.pause.unwrap_or_default().0);
+        parsed.extend(weight.map(|weight| Step { weight, pause_seconds, approval: step.approval, retained: false }));
+    }
+    parsed
+}
+
+fn check_soak(field: &str, soak: Option<i64>, steps: &[Step], problems: &mut Problems) -> u32 {
+    match soak {
+        Some(seconds) => problems.check_seconds(field, seconds),
+        None => steps.iter().map(|step| step.pause_seconds).max().unwrap_or(0),
+    }
+}
