@@ -13,6 +13,12 @@ use crate::time::parse_duration;
 /// Maximum value of `--wait`: one hour.
 const MAX_WAIT_SECONDS: u64 = 3600;
 
+/// Compares the three commands that take a change back. It is part of the help of each.
+const ROLLBACK_COMPARISON: &str = "Choosing a command:
+  abort      During a run. Rolls back at once and quarantines the revision. Does not edit the spec.
+  rollback   After a run has succeeded, until the next run changes a cluster. Otherwise like abort.
+  undo       At any time. Edits the spec. After a success, repeats all steps, pauses and approvals.";
+
 /// Manage progressive rollouts across a fleet of Kubernetes clusters
 #[derive(Debug, Parser)]
 #[command(name = "kubectl-clusterrollout", bin_name = "kubectl clusterrollout", version)]
@@ -76,7 +82,7 @@ pub(crate) enum Command {
     },
     /// Watch the status of one or many rollouts (Ctrl-C to stop)
     ///
-    /// On a terminal, shows a live tree of the steps. Otherwise, prints one line per status change.
+    /// On a terminal, shows a live tree of the stages and steps. Otherwise, prints one line per status change.
     Watch {
         /// Name of the rollout. If omitted, all rollouts are watched
         #[arg(add = ArgValueCandidates::new(rollout_names))]
@@ -84,16 +90,29 @@ pub(crate) enum Command {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Wait for a rollout to finish
+    /// Wait for a rollout, a revision or a stage to finish
     ///
-    /// Exits with 0 if the rollout succeeded, 1 if it was rolled back, failed, is invalid or was deleted, and 3 on timeout.
+    /// Exits with 0 on success, 3 on timeout, and 4 if the revision was superseded or dropped from the queue. Exits with 1
+    /// if the rollout was rolled back, failed, is invalid or was deleted, or if the stage is unknown or was skipped.
     #[command(after_help = "Examples:
   # Wait up to 30 minutes for the rollout checkout, for example in a CI job
-  kubectl clusterrollout wait checkout --timeout=30m")]
+  kubectl clusterrollout wait checkout --timeout=30m
+
+  # Wait until this change has passed the stage staging, even if other pipelines apply theirs
+  REVISION=$(kubectl clusterrollout plan -f rollout.yaml -o json | jq -r .revision)
+  kubectl apply -f rollout.yaml
+  kubectl clusterrollout wait checkout --revision=$REVISION --stage=staging")]
     Wait {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
+        /// The revision to wait for, or at least its first 7 characters. It must have been applied already. By default,
+        /// follows the newest revision in the spec
+        #[arg(long)]
+        revision: Option<String>,
+        /// Wait only until this stage has succeeded
+        #[arg(long)]
+        stage: Option<String>,
         /// The length of time to wait before giving up, such as 90s, 30m or 2h
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
         timeout: Duration,
@@ -134,16 +153,20 @@ pub(crate) enum Command {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Roll back to an earlier revision
+    /// Restore an earlier revision in the spec
     ///
     /// Writes the payload of that revision back into the spec of the rollout: its images, manifests or fields, along with
     /// its overrides and health checks. The change is then rolled out like any other.
-    #[command(after_help = "Examples:
+    ///
+    /// If a revision is queued, the default is to drop only that revision. The current run continues.
+    #[command(after_help = format!("{ROLLBACK_COMPARISON}
+
+Examples:
   # Roll back to the previous accepted revision
   kubectl clusterrollout undo checkout
 
   # Roll back to a specific revision
-  kubectl clusterrollout undo checkout --to-revision=ccaf0e5")]
+  kubectl clusterrollout undo checkout --to-revision=ccaf0e5"))]
     Undo {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
@@ -198,28 +221,72 @@ pub(crate) enum Command {
         #[command(flatten)]
         controller: ControllerOptions,
     },
-    /// Approve the step that is waiting for approval
+    /// Approve the stage or step that is waiting for approval
     #[command(after_help = "Examples:
   # Approve the rollout checkout, but only if it is still at step 2
-  kubectl clusterrollout approve checkout --step=2")]
+  kubectl clusterrollout approve checkout --step=2
+
+  # Approve the start of the stage prod
+  kubectl clusterrollout approve checkout --stage=prod --step=0")]
     Approve {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
-        /// Only approve if the rollout is still at this step (starting at 1)
-        #[arg(long, value_parser = clap::value_parser!(i32).range(1..=33))]
+        /// Only approve if the rollout is at this stage
+        #[arg(long)]
+        stage: Option<String>,
+        /// Only approve if the rollout is still at this step. Steps start at 1 in each stage, and step 0 is the approval
+        /// before a stage
+        #[arg(long, value_parser = clap::value_parser!(i32).range(0..=133))]
         step: Option<i32>,
         #[command(flatten)]
         options: OptionalReason,
     },
     /// Abort the current run and roll back all updated clusters
-    #[command(after_help = "Examples:
+    #[command(after_help = format!("{ROLLBACK_COMPARISON}
+
+Examples:
   # Abort the current run of the rollout checkout
-  kubectl clusterrollout abort checkout --reason=INC-1234")]
+  kubectl clusterrollout abort checkout --reason=INC-1234"))]
     Abort {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
         name: String,
+        #[command(flatten)]
+        options: RequiredReason,
+    },
+    /// Roll back a run that has succeeded, without steps or pauses
+    ///
+    /// Returns every cluster to its previous state and quarantines the revision. Requires the RBAC verb abort.
+    #[command(after_help = format!("{ROLLBACK_COMPARISON}
+
+Examples:
+  # Roll back the last successful run of the rollout checkout
+  kubectl clusterrollout rollback checkout --reason=INC-1234"))]
+    Rollback {
+        /// Name of the rollout
+        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        name: String,
+        /// Only roll back if this is the revision to be removed (at least its first 7 characters)
+        #[arg(long)]
+        revision: Option<String>,
+        #[command(flatten)]
+        options: RequiredReason,
+    },
+    /// Take an urgent revision past the queue, pauses and soaks
+    ///
+    /// A queued revision supersedes the current run. Health checks, failure budgets, approvals and dependencies still
+    /// apply. The analysis runs in the background, and a failure rolls back. Requires the RBAC verb expedite.
+    #[command(after_help = "Examples:
+  # Expedite a hotfix that has been applied to the rollout checkout
+  kubectl clusterrollout expedite checkout --revision=ccaf0e5 --reason=INC-1234")]
+    Expedite {
+        /// Name of the rollout
+        #[arg(add = ArgValueCandidates::new(rollout_names))]
+        name: String,
+        /// The revision of the spec or of the current run, or at least its first 7 characters
+        #[arg(long)]
+        revision: String,
         #[command(flatten)]
         options: RequiredReason,
     },
@@ -341,7 +408,7 @@ pub(crate) struct ControllerOptions {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("scope").required(true).multiple(true).args(["namespaces", "kinds", "rollout"]))]
 pub(crate) struct CanIArguments {
-    /// The verb to check. deploy covers creating, updating, pausing and deleting rollouts
+    /// The verb to check. deploy covers creating, updating, pausing and deleting rollouts. abort covers rollback
     #[arg(value_enum)]
     pub verb: Verb,
     /// Namespaces in the member clusters, or * for all namespaces
@@ -360,7 +427,9 @@ pub(crate) struct CanIArguments {
 pub(crate) enum Verb {
     Deploy,
     Approve,
+    #[value(alias = "rollback")]
     Abort,
+    Expedite,
     Retry,
     Resume,
 }
@@ -372,6 +441,7 @@ impl Verb {
             Self::Deploy => "deploy",
             Self::Approve => "approve",
             Self::Abort => "abort",
+            Self::Expedite => "expedite",
             Self::Retry => "retry",
             Self::Resume => "resume",
         }
@@ -440,7 +510,8 @@ fn parse_label(text: &str) -> Result<(String, String), String> {
 #[derive(Debug, Args)]
 pub(crate) struct UndoArguments {
     /// The revision to roll back to, or a unique prefix of it such as the short revision that history prints.
-    /// Defaults to the last accepted revision that differs from the current spec
+    /// Defaults to the last accepted revision that differs from the current spec, or to the running revision if
+    /// another is queued
     #[arg(long, value_name = "REVISION")]
     pub to_revision: Option<String>,
     /// Allow a quarantined revision. It is rolled out only after a retry
@@ -485,7 +556,7 @@ pub(crate) enum ListFormat {
     /// Human-readable table
     #[default]
     Table,
-    /// Table with an additional MESSAGE column
+    /// Table that also shows the waiting message and who expedited the run
     Wide,
     /// Resource names only
     Name,
@@ -531,8 +602,8 @@ mod tests {
     }
 
     #[test]
-    fn rule_44_abort_and_retry_require_a_reason() {
-        for verb in ["abort", "retry"] {
+    fn rule_44_disruptive_actions_require_a_reason() {
+        for verb in ["abort", "retry", "rollback", "expedite --revision ccaf0e5"] {
             let error = parse(&format!("kubectl-clusterrollout {verb} checkout")).unwrap_err().to_string();
             assert!(error.contains("--reason"), "{error}");
             assert!(parse(&format!("kubectl-clusterrollout {verb} checkout --reason bad")).is_ok());
@@ -546,7 +617,7 @@ mod tests {
     fn suggested_commands(source: &str) -> Vec<String> {
         let lines = source.lines().map(str::trim_start).filter(|line| !line.starts_with("//"));
         let text = lines.collect::<Vec<_>>().join("\n").replace("\\\n", "");
-        let is_terminator = |character: char| "\";,)`\\\n".contains(character);
+        let is_terminator = |character: char| "\";,)|`\\\n".contains(character);
         let matches = text.split("kubectl clusterrollout ").skip(1).filter_map(|rest| rest.split(is_terminator).next());
         let fill_placeholders = |command: &str| {
             let parts = command.split('{').map(|part| part.split_once('}').map_or(part, |(_, after)| after));
@@ -625,6 +696,7 @@ mod tests {
     fn wait_and_step_are_range_checked() {
         assert!(parse("kubectl-clusterrollout approve checkout --wait 3600").is_ok());
         assert!(parse("kubectl-clusterrollout approve checkout --wait 3601").is_err());
-        assert!(parse("kubectl-clusterrollout approve checkout --step 0").is_err());
+        assert!(parse("kubectl-clusterrollout approve checkout --step 134").is_err());
+        assert!(parse("kubectl-clusterrollout approve checkout --stage prod --step 0").is_ok());
     }
 }

@@ -11,4 +11,5 @@ pub(crate) mod history;
 pub(crate) mod plan;
 pub(crate) mod rebind;
 pub(crate) mod runs;
+pub(crate) mod wait;
 pub(crate) mod watch;

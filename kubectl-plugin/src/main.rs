@@ -19,7 +19,7 @@ use clap::{CommandFactory as _, Parser as _};
 use jiff::Timestamp;
 
 use arguments::{Arguments, Command};
-use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, watch};
+use commands::{action, can_i, complete, dashboard, enroll, explain, get, history, plan, rebind, runs, wait, watch};
 use port_forward::connect_to_controller;
 use rollout_client::action::ActionRequest;
 use rollout_client::pause;
@@ -54,7 +54,9 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
     match arguments.command {
         Command::Get { name, output } => get::run(&hub, name.as_deref(), output).await?,
         Command::Watch { name, output } => watch::run(&hub, name.as_deref(), output).await?,
-        Command::Wait { name, timeout } => return watch::wait(&hub, &name, timeout).await,
+        Command::Wait { name, revision, stage, timeout } => {
+            return wait::run(&hub, &name, revision.as_deref(), stage.as_deref(), timeout).await;
+        }
         Command::Plan(plan_arguments) => plan::run(&hub, &arguments.connection, &plan_arguments).await?,
         Command::Explain { name } => {
             output::print_sanitized(&explain::format_explanation(&hub.rollout(&name).await?, Timestamp::now()));
@@ -77,8 +79,17 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::CanI(can_i_arguments) => return can_i::run(&hub, can_i_arguments).await,
         Command::Enroll(enroll_arguments) => return enroll::run(&hub, &arguments.connection, &enroll_arguments).await,
         Command::Rebind(rebind_arguments) => rebind::run(&hub, &rebind_arguments).await?,
-        Command::Approve { name, step, options } => {
-            return action::run(&hub, &name, ActionRequest::Approve { step }, &options.reason, options.wait).await;
+        Command::Approve { name, stage, step, options } => {
+            let request = ActionRequest::Approve { stage: stage.as_deref(), step };
+            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+        }
+        Command::Rollback { name, revision, options } => {
+            let request = ActionRequest::Rollback { revision: revision.as_deref() };
+            return action::run(&hub, &name, request, &options.reason, options.wait).await;
+        }
+        Command::Expedite { name, revision, options } => {
+            let request = ActionRequest::Expedite { revision: &revision };
+            return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
         Command::Abort { name, options } => {
             return action::run(&hub, &name, ActionRequest::Abort, &options.reason, options.wait).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use crds::{Content, Payload, WaitingOnStatus};
+use crds::{ClusterScopeRolloutStatus, Content, Payload, StageStatus, WaitingOnStatus};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -27,6 +27,33 @@ pub(crate) fn format_waiting(WaitingOnStatus { reason, message, until }: &Waitin
         Some(until) => format!("{reason} (ends {}): {message}", format_relative(until.0, now)),
         None => format!("{reason}: {message}"),
     }
+}
+
+/// Returns the end of the rollback window, if it is open.
+pub(crate) fn rollback_window_end(status: &ClusterScopeRolloutStatus) -> Option<Timestamp> {
+    Some(status.rollback.as_ref()?.window_ends_at.as_ref()?.0)
+}
+
+/// Describes the queued revision, who expedited the run, and the rollback window, where they apply.
+pub(crate) fn format_notes(
+    status: &ClusterScopeRolloutStatus,
+    format_time: impl Fn(Timestamp) -> String,
+) -> Vec<String> {
+    let queued = status.queued_revision.as_ref().zip(status.revision.as_ref());
+    let notes = [
+        queued.map(|(queued, running)| format!("revision {} is queued behind {}", queued.short(), running.short())),
+        status.expedited_by.as_ref().map(|author| format!("expedited by {}", sanitize_line(author))),
+        rollback_window_end(status).map(|end| format!("rollback window ends {}", format_time(end))),
+    ];
+    notes.into_iter().flatten().collect()
+}
+
+/// Formats the progress of a stage, for example "prod: Pending, 0/4 healthy, approval required".
+pub(crate) fn format_stage(stage: &StageStatus) -> String {
+    let StageStatus { name, phase, total, healthy, failed, pending_approvals } = stage;
+    let failed = if *failed == 0 { String::new() } else { format!(", {failed} failed") };
+    let approval = if pending_approvals.is_empty() { "" } else { ", approval required" };
+    format!("{name}: {}, {healthy}/{total} healthy{failed}{approval}", phase.as_str())
 }
 
 /// Summarizes a payload, for example "app=shop:v2,proxy=envoy:1" or "5 objects".
@@ -57,14 +84,24 @@ fn sanitize_lines(lines: &str) -> String {
     lines.split('\n').map(sanitize_line).collect::<Vec<_>>().join("\n")
 }
 
-/// Formats rows as a table, padding each column to its widest cell.
-pub(crate) fn align_columns<const COLUMNS: usize>(lines: &[[String; COLUMNS]]) -> String {
+/// Formats a header and rows as a table, padding each column to its widest cell.
+///
+/// A column whose header is in `optional` is omitted if it has no values. Otherwise, its empty cells are shown as "-".
+pub(crate) fn align_columns<const COLUMNS: usize>(lines: &[[String; COLUMNS]], optional: &[&str]) -> String {
+    let Some((header, rows)) = lines.split_first() else { return String::new() };
+    let is_optional = |column: usize| optional.contains(&header[column].as_str());
+    let columns: Vec<usize> =
+        (0..COLUMNS).filter(|&column| !is_optional(column) || rows.iter().any(|row| !row[column].is_empty())).collect();
     let widths: [usize; COLUMNS] = std::array::from_fn(|column| {
         lines.iter().filter_map(|line| line.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
     });
     let mut text = String::new();
     for line in lines {
-        let cells: Vec<String> = line.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+        let pad = |&column: &usize| {
+            let cell = if line[column].is_empty() && is_optional(column) { "-" } else { line[column].as_str() };
+            format!("{cell:<width$}", width = widths[column])
+        };
+        let cells: Vec<String> = columns.iter().map(pad).collect();
         text.push_str(cells.join("   ").trim_end());
         text.push('\n');
     }

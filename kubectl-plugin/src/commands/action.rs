@@ -11,14 +11,14 @@ use rollout_client::action::{ActionRequest, create_action, format_outcome, outco
 use crate::arguments::{Format, WaitOptions};
 use crate::output;
 
-/// Exit code when the action is still pending after the timeout.
-const EXIT_TIMEOUT: u8 = 3;
+/// Exit code when an action or a rollout is still pending after the timeout.
+pub(super) const EXIT_TIMEOUT: u8 = 3;
 
 /// Creates a `RolloutAction`, waits for its outcome and prints it.
 pub(crate) async fn run(
     hub: &HubClient,
     name: &str,
-    request: ActionRequest,
+    request: ActionRequest<'_>,
     reason: &str,
     wait: WaitOptions,
 ) -> Result<ExitCode> {

@@ -2,23 +2,26 @@
 
 use std::fmt::Write as _;
 
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
+use rollout_client::action::format_step;
 
-use crate::output::format_waiting;
+use crate::output::{format_notes, format_stage, format_waiting};
+use crate::time::format_relative;
 
 /// Waiting reasons for which a retry helps.
 ///
 /// `RollbackIncomplete` is excluded, because a retry would roll out a revision that some members could not be rolled
 /// back from.
-const RETRIABLE_REASONS: [&str; 7] = [
+const RETRIABLE_REASONS: [&str; 8] = [
     "Quarantined",
     "MaxFailuresExceeded",
     "CatchUpHeld",
     "ProgressDeadlineExceeded",
     "MemberFailed",
     "GateFailed",
+    "DegradedAfterSuccess",
     "ManagedByGitOps",
 ];
 /// Maximum number of clusters listed.
@@ -41,6 +44,12 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
         Some(waiting) => write_line("Waiting:", &format_waiting(waiting, now)),
         None if status.phase == Some(Phase::Succeeded) => write_line("Waiting:", "<none> (the rollout is complete)"),
         None => {}
+    }
+    for note in format_notes(status, |time| format_relative(time, now)) {
+        write_line("Note:", &note);
+    }
+    for stage in &status.stages {
+        write_line("Stage:", &format_stage(stage));
     }
     if let Some(gate) = &status.gate {
         write_line("Gate:", &gate.message);
@@ -72,8 +81,12 @@ fn format_summary(status: &ClusterScopeRolloutStatus) -> String {
     let counts = &status.counts;
     let partial = if counts.partial == 0 { String::new() } else { format!(" ({} partial)", counts.partial) };
     format!(
-        "{phase}, run {}, step {} ({}%), {} of {} clusters healthy{partial}",
-        status.run, status.step_summary, status.weight, counts.healthy, counts.total
+        "{phase}, run {}, {} ({}%), {} of {} clusters healthy{partial}",
+        status.run,
+        format_step(&status.stage, &status.step_summary),
+        status.weight,
+        counts.healthy,
+        counts.total
     )
 }
 
@@ -89,7 +102,9 @@ fn next_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus)
     let succeeded_with_failures = status.phase == Some(Phase::Succeeded) && status.counts.failed > 0;
     let mut steps = Vec::new();
     if is_waiting_on("Approval") {
-        steps.push(("Approve the step", format!("kubectl clusterrollout approve {name} --step {}", status.step)));
+        let description = if status.step == 0 { "Approve the stage" } else { "Approve the step" };
+        let stage = if status.stage.is_empty() { String::new() } else { format!(" --stage {}", status.stage) };
+        steps.push((description, format!("kubectl clusterrollout approve {name}{stage} --step {}", status.step)));
     }
     if RETRIABLE_REASONS.iter().any(|reason| is_waiting_on(reason)) || succeeded_with_failures {
         steps.push(("Retry after fixing the cause", retry_command()));
@@ -121,6 +136,14 @@ fn next_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus)
             "Abort and roll back all clusters"
         };
         steps.push((description, format!("kubectl clusterrollout abort {name} --reason REASON")));
+    }
+    if let Some(revision) = status.queued_revision.as_ref().map(Revision::short) {
+        let command = format!("kubectl clusterrollout expedite {name} --revision {revision} --reason REASON");
+        steps.push(("Skip the queue, pauses and soaks", command));
+    }
+    if let Some(revision) = status.rollback.as_ref().map(|rollback| rollback.revision.short()) {
+        let command = format!("kubectl clusterrollout rollback {name} --revision {revision} --reason REASON");
+        steps.push(("Roll back if the accepted revision is faulty", command));
     }
     steps
 }
@@ -202,5 +225,27 @@ mod tests {
         let text = explain("Paused", "Paused", true);
         assert!(text.contains("Resume the rollout: kubectl clusterrollout resume checkout"), "{text}");
         assert!(!text.contains("pause checkout"), "{text}");
+    }
+
+    #[test]
+    fn stage_queue_and_rollback_window_are_shown_with_their_commands() {
+        let status = json!({
+            "phase": "Holding", "run": 2, "stage": "prod", "stepSummary": "0/1", "revision": "b", "queuedRevision": "c",
+            "expeditedBy": "alice", "rollback": {"revision": "a", "windowEndsAt": "1970-01-01T00:05:00Z"},
+            "waitingOn": {"reason": "Approval", "message": ""},
+        });
+        let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
+        let text = format_explanation(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH);
+        for expected in [
+            "stage prod, step 0/1",
+            "revision c is queued behind b",
+            "expedited by alice",
+            "rollback window ends in 5m",
+            "approve r --stage prod --step 0",
+            "expedite r --revision c",
+            "rollback r --revision a",
+        ] {
+            assert!(text.contains(expected), "no {expected} in {text}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! `get`: lists rollouts.
 
 use anyhow::{Result, anyhow};
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -10,13 +10,28 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::arguments::{Format, ListFormat};
-use crate::output::{align_columns, print, print_sanitized, sanitize_line};
+use crate::output::{align_columns, print, print_sanitized, rollback_window_end, sanitize_line};
 use crate::time::format_age;
 
 /// Number of rollouts per list page.
 const PAGE_SIZE: u32 = 500;
 
-const HEADER: [&str; 8] = ["NAME", "PHASE", "RUN", "STEP", "WEIGHT", "HEALTHY", "WAITING", "AGE"];
+const HEADER: [&str; 13] = [
+    "NAME",
+    "PHASE",
+    "RUN",
+    "STAGE",
+    "STEP",
+    "WEIGHT",
+    "HEALTHY",
+    "WAITING",
+    "QUEUED",
+    "ROLLBACK-WINDOW",
+    "AGE",
+    "EXPEDITED-BY",
+    "MESSAGE",
+];
+const OPTIONAL_COLUMNS: [&str; 5] = ["STAGE", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
 
 /// Prints one rollout or all of them.
 pub(crate) async fn run(hub: &HubClient, name: Option<&str>, list_format: ListFormat) -> Result<()> {
@@ -29,12 +44,8 @@ pub(crate) async fn run(hub: &HubClient, name: Option<&str>, list_format: ListFo
             println!("No resources found");
             return Ok(());
         }
-        ListFormat::Table => {
-            print_sanitized(&format_table(&rollouts, Timestamp::now()));
-            return Ok(());
-        }
-        ListFormat::Wide => {
-            print_sanitized(&format_wide_table(&rollouts, Timestamp::now()));
+        ListFormat::Table | ListFormat::Wide => {
+            print_sanitized(&format_table(&rollouts, list_format, Timestamp::now()));
             return Ok(());
         }
         ListFormat::Name => {
@@ -88,27 +99,14 @@ pub(crate) fn parse_rollout(object: &RawValue) -> Result<ClusterScopeRollout> {
 }
 
 /// Formats rollouts as a table with a header.
-pub(crate) fn format_table(rollouts: &[ClusterScopeRollout], now: Timestamp) -> String {
+fn format_table(rollouts: &[ClusterScopeRollout], format: ListFormat, now: Timestamp) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
-    lines.extend(rollouts.iter().map(|rollout| table_row(rollout, now)));
-    align_columns(&lines)
+    lines.extend(rollouts.iter().map(|rollout| table_row(rollout, format, now)));
+    align_columns(&lines, &OPTIONAL_COLUMNS)
 }
 
-/// Formats rollouts as a table with an additional column for the waiting message.
-pub(crate) fn format_wide_table(rollouts: &[ClusterScopeRollout], now: Timestamp) -> String {
-    let waiting = |rollout: &ClusterScopeRollout| {
-        let waiting = rollout.status.as_ref().and_then(|status| status.waiting_on.as_ref());
-        waiting.map_or_else(|| "-".to_owned(), |waiting| sanitize_line(&waiting.message))
-    };
-    let with_message = |[name, phase, run, step, weight, healthy, reason, age]: [String; 8], message: String| {
-        [name, phase, run, step, weight, healthy, reason, age, message]
-    };
-    let mut lines = vec![with_message(HEADER.map(str::to_owned), "MESSAGE".to_owned())];
-    lines.extend(rollouts.iter().map(|rollout| with_message(table_row(rollout, now), waiting(rollout))));
-    align_columns(&lines)
-}
-
-pub(crate) fn table_row(rollout: &ClusterScopeRollout, now: Timestamp) -> [String; 8] {
+fn table_row(rollout: &ClusterScopeRollout, format: ListFormat, now: Timestamp) -> [String; 13] {
+    let if_wide = |text: &str| if format == ListFormat::Wide { sanitize_line(text) } else { String::new() };
     let empty_status = ClusterScopeRolloutStatus::default();
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
     let created = rollout.metadata.creation_timestamp.as_ref().map(|time| time.0);
@@ -116,11 +114,16 @@ pub(crate) fn table_row(rollout: &ClusterScopeRollout, now: Timestamp) -> [Strin
         rollout.name_any(),
         status.phase.map_or("-", Phase::as_str).to_owned(),
         status.run.to_string(),
+        status.stage.clone(),
         status.step_summary.clone(),
         format!("{}%", status.weight),
         status.healthy_summary.clone(),
         status.waiting_on.as_ref().map_or("-", |waiting| &waiting.reason).to_owned(),
+        status.queued_revision.as_ref().map_or("", Revision::short).to_owned(),
+        rollback_window_end(status).map_or_else(String::new, |end| format_age(end.as_second() - now.as_second())),
         created.map_or_else(|| "-".to_owned(), |created| format_age(now.as_second() - created.as_second())),
+        if_wide(status.expedited_by.as_deref().unwrap_or_default()),
+        if_wide(status.waiting_on.as_ref().map_or("-", |waiting| &waiting.message)),
     ]
 }
 
@@ -143,14 +146,14 @@ mod tests {
         let mut without_status = object.clone();
         without_status["status"] = json!(null);
         let rollouts: Vec<ClusterScopeRollout> = serde_json::from_value(json!([object, without_status])).unwrap();
-        let text = format_table(&rollouts, "2026-01-01T00:02:05Z".parse().unwrap());
+        let text = format_table(&rollouts, ListFormat::Table, "2026-01-01T00:02:05Z".parse().unwrap());
         assert_eq!(
             text,
             "NAME       PHASE     RUN   STEP   WEIGHT   HEALTHY   WAITING    AGE\n\
              checkout   Holding   2     1/2    10%      1/4       Approval   2m\n\
              checkout   -         0            0%                 -          2m\n"
         );
-        let text = format_wide_table(&rollouts, "2026-01-01T00:02:05Z".parse().unwrap());
+        let text = format_table(&rollouts, ListFormat::Wide, "2026-01-01T00:02:05Z".parse().unwrap());
         let last_column: Vec<&str> = text.lines().filter_map(|line| line.split_whitespace().last()).collect();
         assert_eq!(last_column, ["MESSAGE", "m", "-"]);
     }
@@ -161,5 +164,22 @@ mod tests {
         let json = format!(r#"{{"metadata": {{"name": "deep"}}, "spec": {{"manifests": [{nested_json}]}}}}"#);
         let error = parse_rollout(&RawValue::from_string(json).unwrap()).unwrap_err().to_string();
         assert!(error.starts_with("skipping rollout \"deep\"") && error.contains("recursion limit"), "{error}");
+    }
+
+    #[test]
+    fn optional_columns_appear_when_a_rollout_uses_them() {
+        let rollout = |mut status: serde_json::Value| -> ClusterScopeRollout {
+            (status["stepSummary"], status["healthySummary"]) = (json!("1/1"), json!("2/2"));
+            let object = json!({"metadata": {"name": "r"}, "spec": {"rolloutStrategy": {}}, "status": status});
+            serde_json::from_value(object).unwrap()
+        };
+        let rollouts = [
+            rollout(json!({"stage": "prod", "queuedRevision": "ccaf0e5123", "expeditedBy": "alice"})),
+            rollout(json!({"rollback": {"revision": "a", "windowEndsAt": "1970-01-01T03:00:00Z"}})),
+        ];
+        let text = format_table(&rollouts, ListFormat::Wide, Timestamp::UNIX_EPOCH);
+        let rows: Vec<String> =
+            text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(rows[1..], ["r - 0 prod 1/1 0% 2/2 - ccaf0e5 - - alice -", "r - 0 - 1/1 0% 2/2 - - 3h - - -"]);
     }
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use crds::{Content, FullPayload, RolloutHistory, RunOutcome, RunSummary};
 use jiff::Timestamp;
 use rollout_client::HubClient;
-use rollout_client::undo::{select_revision, write_payload};
+use rollout_client::undo::{running_ahead_of_queue, select_revision, write_payload};
 
 use crate::arguments::{Format, UndoArguments};
 use crate::controller;
@@ -12,7 +12,7 @@ use crate::output;
 use crate::time::format_relative;
 
 /// Column headers of the run table.
-const HEADER: [&str; 7] = ["RUN", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "REASON"];
+const HEADER: [&str; 8] = ["RUN", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "EXPEDITED-BY", "REASON"];
 
 /// Prints the runs, newest first.
 pub(crate) async fn print_history(controller_url: &str, name: &str, format: Format) -> Result<()> {
@@ -40,6 +40,11 @@ pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, argu
     }
     write_payload(hub, rollout.clone(), &full_payload).await?;
     println!("clusterscoperollout/{name} spec restored to revision {}", revision.short());
+    if running_ahead_of_queue(&rollout, &history) == Some(revision) {
+        println!(
+            "The queued revision was dropped, and the current run continues. To roll that run back, run: kubectl clusterrollout abort {name} --reason REASON"
+        );
+    }
     if history.quarantined_revisions.contains(revision) {
         println!(
             "The revision is quarantined. To roll it out, run: kubectl clusterrollout retry {name} --reason REASON"
@@ -51,10 +56,10 @@ pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, argu
 fn format_table(history: &RolloutHistory, now: Timestamp) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(history.runs.iter().rev().map(|run| format_row(history, run, now)));
-    output::align_columns(&lines)
+    output::align_columns(&lines, &["EXPEDITED-BY"])
 }
 
-fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [String; 7] {
+fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [String; 8] {
     let accepted = history.accepted_revision.as_ref() == Some(&run.revision);
     let quarantined = history.quarantined_revisions.contains(&run.revision);
     let suffix = match (accepted, quarantined) {
@@ -77,6 +82,7 @@ fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [St
         format_relative(run.started_at.0, now),
         run.finished_at.as_ref().map_or_else(|| "-".to_owned(), |at| format_relative(at.0, now)),
         payload_summary.unwrap_or_else(|| "<unknown>".to_owned()),
+        run.expedited_by.as_deref().map(output::sanitize_line).unwrap_or_default(),
         run.reason.clone(),
     ]
 }

@@ -11,6 +11,7 @@ use crds::{
 };
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
+use rollout_client::action::format_step;
 
 use crate::arguments::{Connection, Format, PlanArguments};
 use crate::commands::plan::files::AppliedObjects;
@@ -71,7 +72,7 @@ fn format_plan(plan: &PlanResponse) -> String {
             plan.name,
             revision.short(),
             plan.members,
-            plan.steps.len(),
+            plan.steps.iter().filter(|step| step.number > 0).count(),
             format_duration(plan.min_duration_seconds)
         ),
     };
@@ -91,12 +92,13 @@ fn format_plan(plan: &PlanResponse) -> String {
         text.push('\n');
         text.push_str(&format_variants(plan));
     }
-    // The gates of different steps usually differ only in their members, so each distinct gate is printed once.
-    let mut printed_gates: Vec<&PlannedGate> = Vec::new();
+    // The gates of different steps usually differ only in their members, so each distinct gate is printed once
+    // per stage.
+    let mut printed_gates: Vec<(&str, &PlannedGate)> = Vec::new();
     for (step, gate) in plan.steps.iter().filter_map(|step| Some((step, step.gate.as_ref()?))) {
-        if !printed_gates.iter().any(|other| is_same_gate(other, gate)) {
+        if !printed_gates.iter().any(|(stage, other)| *stage == step.stage && is_same_gate(other, gate)) {
             text.push_str(&format_gate(step, gate));
-            printed_gates.push(gate);
+            printed_gates.push((step.stage.as_str(), gate));
         }
     }
     for note in &plan.notes {
@@ -109,7 +111,8 @@ fn format_plan(plan: &PlanResponse) -> String {
 }
 
 fn format_steps(plan: &PlanResponse) -> String {
-    let header = ["STEP", "WEIGHT", "CLUSTERS", "CONCURRENCY", "MAX-FAILURES", "PAUSE", "APPROVAL", "SERIES", "ADDS"];
+    let header =
+        ["STAGE", "STEP", "WEIGHT", "CLUSTERS", "CONCURRENCY", "MAX-FAILURES", "PAUSE", "APPROVAL", "SERIES", "ADDS"];
     let mut lines = vec![header.map(str::to_owned)];
     for step in &plan.steps {
         let (pause, soak) = (format_duration(step.pause_seconds.into()), format_duration(step.soak_seconds.into()));
@@ -118,19 +121,22 @@ fn format_steps(plan: &PlanResponse) -> String {
             (0, _) => format!("{soak} soak"),
             _ => format!("{pause} + {soak} soak"),
         };
+        // The last step of a stage covers all of its members.
+        let last_step = plan.steps.iter().rfind(|other| other.stage == step.stage).unwrap_or(step);
         lines.push([
+            step.stage.clone(),
             step.number.to_string(),
             format!("{}%", step.weight),
-            format!("{}/{}", step.members, plan.members),
+            format!("{}/{}", step.members, last_step.members),
             step.max_concurrency.to_string(),
             step.max_failures.to_string(),
             wait,
             if step.approval.is_some() { "required" } else { "-" }.to_owned(),
             step.gate.as_ref().map_or("-".to_owned(), |gate| gate.series.to_string()),
-            format_names(&step.adds),
+            if step.number == 0 { "<none> (approvalBefore)".to_owned() } else { format_names(&step.adds) },
         ]);
     }
-    align_columns(&lines)
+    align_columns(&lines, &["STAGE"])
 }
 
 fn format_variants(plan: &PlanResponse) -> String {
@@ -141,7 +147,7 @@ fn format_variants(plan: &PlanResponse) -> String {
         let content = if has_objects { format_patches(entry) } else { output::format_images(&entry.images) };
         lines.push([content, entry.members.len().to_string(), format_names(&entry.members)]);
     }
-    align_columns(&lines)
+    align_columns(&lines, &[])
 }
 
 /// Formats the patches, for example "Deployment shop/checkout: replace /spec/replicas: 3", or `<none>`.
@@ -181,8 +187,10 @@ fn format_gate(step: &PlannedStep, gate: &PlannedGate) -> String {
         (MeasuredFrom::Hub, source) => format!(" source \"{source}\""),
     };
     let mut text = format!(
-        "\nGate from step {}: queries{source} every {}s and requires {} measurements per series\n",
-        step.number, gate.interval_seconds, gate.measurements
+        "\nGate from {}: queries{source} every {}s and requires {} measurements per series\n",
+        format_step(&step.stage, step.number),
+        gate.interval_seconds,
+        gate.measurements
     );
     for metric in &gate.metrics {
         let _ = writeln!(text, "  {}: {}", metric.name, metric.condition);
@@ -201,7 +209,7 @@ fn format_back_test(back_test: &BackTest) -> String {
 Back-test of the last {window}, against the revisions running at the time:
 "
     );
-    let header = ["STEP", "CLUSTERS", "PAUSES", "PASSED", "FAILED", "INCONCLUSIVE", "NO-DATA"];
+    let header = ["STAGE", "STEP", "CLUSTERS", "PAUSES", "PASSED", "FAILED", "INCONCLUSIVE", "NO-DATA"];
     let mut lines = vec![header.map(str::to_owned)];
     let with_percent = |count: usize, gate: &BackTestedGate| match (count, gate.pauses) {
         (0, _) | (_, 0) => "0".to_owned(),
@@ -211,15 +219,16 @@ Back-test of the last {window}, against the revisions running at the time:
         let counts = [gate.passed, gate.failed, gate.inconclusive, gate.no_data].map(|count| with_percent(count, gate));
         let [passed, failed, inconclusive, no_data] = counts;
         let [step, members, pauses] = [gate.step, gate.members, gate.pauses].map(|count| count.to_string());
-        lines.push([step, members, pauses, passed, failed, inconclusive, no_data]);
+        lines.push([gate.stage.clone(), step, members, pauses, passed, failed, inconclusive, no_data]);
     }
-    text.push_str(&align_columns(&lines));
+    text.push_str(&align_columns(&lines, &["STAGE"]));
     for gate in &back_test.gates {
         for example in &gate.examples {
             let (at, verdict) = (example.started_at.0, example.verdict.as_str());
             // Print the exact time too, so that the user can repeat the query in Prometheus.
             let age = format_relative(at, back_test.to.0);
-            let _ = writeln!(text, "  step {}, {age} ({at}): {verdict}: {}", gate.step, example.message);
+            let step = format_step(&gate.stage, gate.step);
+            let _ = writeln!(text, "  {step}, {age} ({at}): {verdict}: {}", example.message);
         }
     }
     for note in &back_test.notes {
@@ -279,5 +288,19 @@ mod tests {
              \x20 step 1, 5d ago (2026-01-02T03:04:05Z): Fail: success-rate on m1: 99%\n\
              Note: and that\n"
         );
+    }
+
+    #[test]
+    fn rule_54_steps_are_counted_within_their_stage() {
+        let step = |stage: &str, number: i32, members: i32| {
+            json!({"stage": stage, "number": number, "weight": number * 100, "members": members, "adds": [],
+                   "maxConcurrency": 1, "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": 0})
+        };
+        let steps = [step("qa", 1, 1), step("prod", 0, 0), step("prod", 1, 3)];
+        let plan = json!({"name": "checkout", "members": 4, "minDurationSeconds": 0, "steps": steps, "notes": []});
+        let text = format_steps(&serde_json::from_value(plan).unwrap());
+        let rows: Vec<String> =
+            text.lines().map(|line| line.split_whitespace().take(4).collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(rows, ["STAGE STEP WEIGHT CLUSTERS", "qa 1 100% 1/1", "prod 0 0% 0/3", "prod 1 100% 3/3"]);
     }
 }

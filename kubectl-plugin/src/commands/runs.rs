@@ -1,5 +1,6 @@
 //! `history --all` and `history --run`: archived runs and the details of one run.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::{Result, anyhow};
@@ -11,7 +12,7 @@ use crate::time::{format_age, format_duration, format_relative};
 use crate::{controller, output};
 
 /// Column headers of the run table.
-const HEADER: [&str; 6] = ["RUN", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "REASON"];
+const HEADER: [&str; 7] = ["RUN", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "EXPEDITED-BY", "REASON"];
 
 /// Prints all retained runs of a rollout, newest first, even if the rollout was deleted.
 pub(crate) async fn print_all(controller_url: &str, name: &str, format: Format) -> Result<()> {
@@ -90,10 +91,11 @@ fn format_table(runs: &[RunRecord], now: Timestamp) -> String {
             format_relative(run.started_at.0, now),
             run.finished_at.as_ref().map_or_else(|| "-".to_owned(), |at| format_relative(at.0, now)),
             payload.join(","),
+            run.expedited_by.as_deref().map(output::sanitize_line).unwrap_or_default(),
             run.reason.clone(),
         ]
     }));
-    output::align_columns(&lines)
+    output::align_columns(&lines, &["EXPEDITED-BY"])
 }
 
 fn format_gaps(gaps: &HistoryGaps, now: Timestamp) -> String {
@@ -127,6 +129,9 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
     if !run.reason.is_empty() {
         write_line(&format!("  {}", output::sanitize_line(&run.reason)));
     }
+    if let Some(author) = &run.expedited_by {
+        write_line(&format!("  Expedited by {}", output::sanitize_line(author)));
+    }
     if !trace_id.is_empty() {
         write_line(&format!("  Trace: {trace_id}"));
     }
@@ -136,16 +141,20 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
             write_line(&format!("+{offset:<7}  {:<18}  {}", event.reason, output::sanitize_line(&event.message)));
         }
     }
-    let metrics = rounds.iter().flat_map(|round| round.metrics.keys()).collect::<std::collections::BTreeSet<_>>();
-    for metric in metrics {
-        let measurements: Vec<_> = rounds.iter().filter_map(|round| round.metrics.get(metric)).collect();
+    // Stages can define different metrics with the same name.
+    let metrics: BTreeSet<_> =
+        rounds.iter().flat_map(|round| round.metrics.keys().map(move |metric| (&round.stage, metric))).collect();
+    for (stage, metric) in metrics {
+        let stage_rounds = rounds.iter().filter(|round| round.stage == *stage);
+        let measurements: Vec<_> = stage_rounds.filter_map(|round| round.metrics.get(metric)).collect();
+        let suffix = if stage.is_empty() { String::new() } else { format!(" (stage {stage})") };
         let failed_rounds = measurements.iter().filter(|round| round.failed > 0).count();
         let min_value = measurements.iter().filter_map(|round| Some(round.spread?[0])).fold(f64::INFINITY, f64::min);
         let max_value =
             measurements.iter().filter_map(|round| Some(round.spread?[2])).fold(f64::NEG_INFINITY, f64::max);
         let range =
             if min_value <= max_value { format!(", range {min_value:.4} to {max_value:.4}") } else { String::new() };
-        write_line(&format!("Metric {metric}: {} rounds, {failed_rounds} failed{range}", measurements.len()));
+        write_line(&format!("Metric {metric}{suffix}: {} rounds, {failed_rounds} failed{range}", measurements.len()));
     }
     text + &format_gaps(gaps, now)
 }

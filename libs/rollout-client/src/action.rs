@@ -1,28 +1,41 @@
 //! Creates a `RolloutAction` as the user and waits for the controller to report its outcome.
 
+use std::fmt::Display;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
-    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, Payload, Revision, RolloutAction, RolloutActionSpec,
-    RolloutActionStatus, Scopes,
+    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Payload, Phase, Revision,
+    RolloutAction, RolloutActionSpec, RolloutActionStatus, Scopes,
 };
 use kube::ResourceExt as _;
 use kube::api::PostParams;
 use kube::runtime::wait::await_condition;
 
-use crate::{FIELD_MANAGER, HubClient, with_timeout};
+use crate::{FIELD_MANAGER, HubClient, RevisionPrefix, with_timeout};
 
 /// An action that a user requests on a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ActionRequest {
-    /// Approves the given step, or else whichever step is waiting.
+pub enum ActionRequest<'a> {
+    /// Approves the given stage and step, or else whichever is waiting.
     Approve {
-        /// The step number, starting at 1.
+        /// The name of the stage. Empty for a rollout without stages.
+        stage: Option<&'a str>,
+        /// The step number within the stage. Step 0 is the stage's `approvalBefore`.
         step: Option<i32>,
     },
     /// Aborts the run.
     Abort,
+    /// Rolls back a run that has succeeded.
+    Rollback {
+        /// The revision that the user expects to remove, possibly abbreviated.
+        revision: Option<&'a str>,
+    },
+    /// Takes a revision past the queue, pauses and soaks.
+    Expedite {
+        /// The revision of the spec or of the current run, possibly abbreviated.
+        revision: &'a str,
+    },
     /// Retries after a failure.
     Retry {
         /// Whether to retry the members that failed to catch up.
@@ -34,11 +47,13 @@ pub enum ActionRequest {
     AcceptHub,
 }
 
-impl ActionRequest {
+impl ActionRequest<'_> {
     fn kind(self) -> ActionKind {
         match self {
             Self::Approve { .. } => ActionKind::Approve,
             Self::Abort => ActionKind::Abort,
+            Self::Rollback { .. } => ActionKind::Rollback,
+            Self::Expedite { .. } => ActionKind::Expedite,
             Self::Retry { .. } => ActionKind::Retry,
             Self::Resume => ActionKind::Resume,
             Self::AcceptHub => ActionKind::AcceptHub,
@@ -53,43 +68,98 @@ impl ActionRequest {
             Self::Approve { .. } | Self::Abort | Self::Resume => {
                 status.revision.with_context(|| format!("rollout {name} has no runs yet"))
             }
+            Self::Rollback { revision } => rollback_revision(&name, &status, revision),
+            Self::Expedite { revision } => {
+                let prefix = RevisionPrefix::parse(revision)?;
+                let mut candidates = desired_revision.into_iter().chain(status.revision);
+                candidates.find(|candidate| prefix.matches(candidate)).with_context(|| {
+                    format!("cannot expedite revision {prefix}: it is neither in the spec of rollout {name} nor in its current run")
+                })
+            }
             Self::Retry { catch_up: true } => status
                 .accepted_revision
                 .with_context(|| format!("rollout {name} has no accepted revision to catch up to")),
-            // A retry applies to the revision in the spec, which may differ from the last run's.
+            // A retry applies to the revision in the spec, which may differ from the last run's, unless it is queued.
             Self::Retry { catch_up: false } => {
-                desired_revision.context("nothing to roll out: set spec.workload or spec.manifests")
+                let running_revision = status.queued_revision.and(status.revision);
+                running_revision
+                    .or(desired_revision)
+                    .context("nothing to roll out: set spec.workload or spec.manifests")
             }
             // This action is not about a run, and a recreated rollout may have none.
             Self::AcceptHub => Ok(status.revision.or(desired_revision).unwrap_or_else(|| Revision("none".to_owned()))),
         }
     }
 
-    /// Returns the current (run, step) from the status. Fails if the action cannot apply to them.
-    fn run_and_step(self, rollout: &ClusterScopeRollout) -> Result<(i64, i32)> {
-        let status = rollout.status.clone().unwrap_or_default();
+    /// Fails if the action cannot apply to the current run, stage and step.
+    fn check_position(self, name: &str, status: &ClusterScopeRolloutStatus) -> Result<()> {
+        let run = status.run;
         match self {
-            Self::AcceptHub => return Ok((status.run.max(1), status.step.max(1))),
-            _ if status.run < 1 => bail!("rollout {} has no runs yet", rollout.name_any()),
-            Self::Approve { step: Some(step) } if step != status.step => {
-                let (run, current_step) = (status.run, status.step);
-                bail!("cannot approve step {step}: run {run} is at step {current_step}")
+            Self::AcceptHub | Self::Expedite { .. } => Ok(()),
+            _ if run < 1 => bail!("rollout {name} has no runs yet"),
+            Self::Approve { stage: Some(stage), .. } if stage != status.stage => {
+                ensure!(!status.stage.is_empty(), "cannot approve stage \"{stage}\": run {run} has no stages");
+                bail!("cannot approve stage \"{stage}\": run {run} is at stage {}", status.stage)
             }
-            _ => {}
+            Self::Approve { step: Some(step), .. } if step != status.step => {
+                bail!("cannot approve step {step}: run {run} is at {}", format_step(&status.stage, status.step))
+            }
+            _ => Ok(()),
         }
-        Ok((status.run, status.step))
     }
 }
 
+/// Returns the revision that a rollback removes. Fails if there is none, or if it is not the `expected` one.
+fn rollback_revision(name: &str, status: &ClusterScopeRolloutStatus, expected: Option<&str>) -> Result<Revision> {
+    let Some(rollback) = &status.rollback else {
+        let run = status.run;
+        let undo = format!("To roll out an earlier revision, run: kubectl clusterrollout undo {name}");
+        match status.phase {
+            Some(Phase::RollingBack) => bail!("run {run} is already rolling back"),
+            Some(Phase::RolledBack) => bail!("run {run} was already rolled back. {undo}"),
+            Some(Phase::Failed) => bail!("run {run} failed, and rollback applies only to a successful run. {undo}"),
+            _ if status.finished_at.is_none() => bail!(
+                "run {run} is in progress, and rollback applies only to a successful run. To stop the run and roll it back, run: kubectl clusterrollout abort {name} --reason REASON"
+            ),
+            _ => bail!("run {run} left no previous state to restore. {undo}"),
+        }
+    };
+    if let Some(prefix) = expected.map(RevisionPrefix::parse).transpose()? {
+        ensure!(
+            prefix.matches(&rollback.revision),
+            "cannot roll back revision {prefix}: only the accepted revision {} can be rolled back",
+            rollback.revision.short()
+        );
+    }
+    Ok(rollback.revision.clone())
+}
+
+/// Returns the plugin's subcommand for an action.
+fn subcommand(action: ActionKind) -> &'static str {
+    if action == ActionKind::Rollback { "rollback" } else { action.verb() }
+}
+
+/// Formats a position in a run: "stage prod, step 2", or "step 2" for a rollout without stages.
+pub fn format_step(stage: &str, step: impl Display) -> String {
+    if stage.is_empty() { format!("step {step}") } else { format!("stage {stage}, step {step}") }
+}
+
 /// Creates a `RolloutAction` for the current run, as the user.
-pub async fn create_action(hub: &HubClient, name: &str, request: ActionRequest, reason: &str) -> Result<RolloutAction> {
+pub async fn create_action(
+    hub: &HubClient,
+    name: &str,
+    request: ActionRequest<'_>,
+    reason: &str,
+) -> Result<RolloutAction> {
     let rollout = hub.rollout_for_action(name).await?;
-    let (run, step) = request.run_and_step(&rollout)?;
+    let status = rollout.status.clone().unwrap_or_default();
+    request.check_position(name, &status)?;
     let action = request.kind();
     let spec = RolloutActionSpec {
         rollout: ActionTarget { name: name.to_owned(), uid: rollout.uid().unwrap_or_default() },
-        run,
-        step,
+        run: status.run.max(1),
+        stage: status.stage,
+        step: status.step,
         revision: request.revision(&rollout)?,
         action,
         scopes: Scopes::from_spec(&rollout.spec),
@@ -98,7 +168,7 @@ pub async fn create_action(hub: &HubClient, name: &str, request: ActionRequest, 
     };
     let mut object = RolloutAction::new("", spec);
     object.metadata.name = None;
-    object.metadata.generate_name = Some(format!("{name}-{}-", action.verb()));
+    object.metadata.generate_name = Some(format!("{name}-{}-", subcommand(action)));
     let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     with_timeout(hub.actions().create(&parameters, &object)).await
 }
@@ -135,7 +205,12 @@ pub fn outcome(action: &RolloutAction) -> (ActionOutcome, &str) {
 /// Formats the outcome of an action as one line.
 pub fn format_outcome(action: &RolloutAction) -> String {
     let spec = &action.spec;
-    let subject = format!("{} {} (run {}, step {})", spec.action.verb(), spec.rollout.name, spec.run, spec.step);
+    let step = format_step(&spec.stage, spec.step);
+    let target = match spec.action {
+        ActionKind::Rollback | ActionKind::Expedite => format!("revision {}", spec.revision.short()),
+        _ => format!("run {}, {step}", spec.run),
+    };
+    let subject = format!("{} {} ({target})", subcommand(spec.action), spec.rollout.name);
     match outcome(action) {
         (ActionOutcome::Applied, message) => format!("{subject}: applied: {message}"),
         (ActionOutcome::Rejected, message) => format!("{subject}: rejected: {message}"),
@@ -179,5 +254,54 @@ mod tests {
             format(json!(null)),
             "approve checkout (run 2, step 1): pending: the controller has not processed it yet. To check its status, run: kubectl get ra checkout-approve-x7"
         );
+    }
+
+    fn rollout(status: &serde_json::Value) -> ClusterScopeRollout {
+        let workload = json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v3"}});
+        let spec = json!({"workload": workload, "rolloutStrategy": {}});
+        serde_json::from_value(json!({"metadata": {"name": "checkout"}, "spec": spec, "status": status})).unwrap()
+    }
+
+    #[test]
+    fn rule_54_approval_must_match_the_stage_and_step() {
+        let status = rollout(&json!({"run": 2, "stage": "prod", "step": 0})).status.unwrap();
+        let is_allowed = |stage, step| ActionRequest::Approve { stage, step }.check_position("r", &status).is_ok();
+        assert!(is_allowed(None, None) && is_allowed(Some("prod"), Some(0)));
+        assert!(!is_allowed(Some("qa"), Some(0)) && !is_allowed(Some(""), Some(0)) && !is_allowed(None, Some(1)));
+    }
+
+    #[test]
+    fn rule_56_actions_name_the_running_revision() {
+        let rollout = rollout(&json!({"run": 2, "revision": "running", "queuedRevision": "queued"}));
+        let approve = ActionRequest::Approve { stage: None, step: None };
+        for request in [approve, ActionRequest::Abort, ActionRequest::Retry { catch_up: false }] {
+            assert_eq!(request.revision(&rollout).unwrap().as_str(), "running");
+        }
+    }
+
+    #[test]
+    fn rule_57_rollback_names_the_successful_revision_or_an_alternative() {
+        let request = |revision, status| ActionRequest::Rollback { revision }.revision(&rollout(&status));
+        let status = json!({"run": 3, "revision": "bbbbbbbb", "rollback": {"revision": "aaaaaaaa"}});
+        for revision in [None, Some("aaaaaaa")] {
+            assert_eq!(request(revision, status.clone()).unwrap().as_str(), "aaaaaaaa");
+        }
+        assert!(request(Some("bbbbbbb"), status).is_err());
+        for (phase, command) in [("Progressing", "abort checkout"), ("RolledBack", "undo checkout")] {
+            let error = request(None, json!({"run": 3, "phase": phase})).unwrap_err().to_string();
+            assert!(error.contains(command), "{error}");
+        }
+    }
+
+    #[test]
+    fn rule_59_expedite_names_the_revision_of_the_spec_or_the_run() {
+        let rollout = rollout(&json!({"run": 2, "revision": "aaaaaaaa"}));
+        let desired = Revision::of(&Payload::from_spec(&rollout.spec).unwrap());
+        let expand = |revision: &str| ActionRequest::Expedite { revision }.revision(&rollout);
+        assert_eq!(expand(desired.short()).unwrap(), desired);
+        assert_eq!(expand("aaaaaaa").unwrap().as_str(), "aaaaaaaa");
+        for revision in ["", "a", "bbbbbbb"] {
+            assert!(expand(revision).is_err(), "{revision}");
+        }
     }
 }

@@ -43,6 +43,7 @@ struct CurrentUser {
 enum Button {
     Approve,
     Abort,
+    Rollback,
     Retry,
     Resume,
     Pause,
@@ -58,6 +59,13 @@ struct ActionBody {
     /// The run and step that the user was looking at.
     run: i64,
     step: i32,
+    /// The stage that the user was looking at. An approval requires it if the rollout has stages, because step numbers
+    /// repeat in each stage.
+    #[serde(default)]
+    stage: Option<String>,
+    /// The revision that a rollback is expected to remove.
+    #[serde(default)]
+    revision: Option<String>,
     #[serde(default)]
     reason: String,
     /// The [`FullPayload`] to restore, for an undo. It is parsed only after its size is checked.
@@ -129,7 +137,7 @@ async fn post_action(
 }
 
 async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
-    let ActionBody { rollout: name, button, run, step, reason, payload } = body;
+    let ActionBody { rollout: name, button, run, step, stage, revision, reason, payload } = body;
     let run_and_step = hub.rollout_for_action(&name).await?.status.map_or((0, 0), |status| (status.run, status.step));
     let request = match button {
         Button::Pause => return pause::set_paused(hub, &name, true).await,
@@ -148,7 +156,10 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
                 run_and_step.0
             )
         }
-        Button::Approve => ActionRequest::Approve { step: Some(step) },
+        Button::Approve => {
+            ActionRequest::Approve { stage: Some(stage.as_deref().unwrap_or_default()), step: Some(step) }
+        }
+        Button::Rollback => ActionRequest::Rollback { revision: revision.as_deref() },
         Button::Abort => ActionRequest::Abort,
         Button::Retry => ActionRequest::Retry { catch_up: false },
         Button::Resume => ActionRequest::Resume,

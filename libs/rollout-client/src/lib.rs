@@ -2,7 +2,7 @@
 //!
 //! Every operation uses the user's own credentials, so hub RBAC authorizes it and the audit log records the user.
 //!
-//! Pause and undo modify the rollout. Operations on a single run (approve, abort, retry, resume) create a
+//! Pause and undo modify the rollout. Operations on a single run (such as approve, abort and rollback) create a
 //! `RolloutAction`, which the controller processes once.
 //!
 //! Tests named `rule_NN_…` verify the numbered rules in `docs/development/rules.md`.
@@ -11,9 +11,11 @@ pub mod action;
 pub mod dashboard_api;
 mod hub;
 pub mod pause;
+mod revision;
 pub mod undo;
 
 pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};
+pub use revision::RevisionPrefix;
 
 /// The field manager for writes made through this crate.
 pub const FIELD_MANAGER: &str = "kubectl-clusterrollout";

@@ -4,7 +4,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use crds::{ClusterScopeRollout, Content, FullPayload, Payload, Revision, RolloutHistory, RunOutcome, RunSummary};
+use crds::{
+    ClusterScopeRollout, Content, FullPayload, OnNewRevision, Payload, Phase, Revision, RolloutHistory, RunOutcome,
+    RunSummary,
+};
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -29,8 +32,8 @@ pub async fn write_payload(hub: &HubClient, mut rollout: ClusterScopeRollout, pa
     bail!("failed to update rollout {name}: too many conflicts; try again")
 }
 
-/// Returns the revision to restore and its payload: the one that matches the `to_revision` prefix, or else the last
-/// accepted one.
+/// Returns the revision to restore and its payload: the one that matches the `to_revision` prefix, or else the
+/// running one if the spec is queued behind it, or else the last accepted one.
 ///
 /// A quarantined revision is an error unless `allow_quarantined` is set.
 pub fn select_revision<'a>(
@@ -43,7 +46,9 @@ pub fn select_revision<'a>(
     let desired_revision = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
     let revision = match to_revision {
         Some(prefix) => find_by_prefix(&name, history, prefix)?,
-        None => last_accepted(&name, history, desired_revision.as_ref())?,
+        None => running_ahead_of_queue(rollout, history)
+            .or_else(|| last_accepted(history, desired_revision.as_ref()))
+            .ok_or_else(|| nothing_to_undo(rollout))?,
     };
     let short = revision.short();
     if desired_revision.as_ref() == Some(revision) {
@@ -82,22 +87,38 @@ fn find_by_prefix<'a>(name: &str, history: &'a RolloutHistory, prefix: &str) -> 
     }
 }
 
+/// Returns the revision of the run behind which the spec is queued, unless that run is being rolled back.
+///
+/// Undoing a queued change must not revert that run. `status.queuedRevision` is not used, because it lags the spec.
+pub fn running_ahead_of_queue<'a>(rollout: &ClusterScopeRollout, history: &'a RolloutHistory) -> Option<&'a Revision> {
+    let running = &history.runs.last().filter(|run| run.outcome.is_none())?.revision;
+    let desired = Revision::of(&Payload::from_spec(&rollout.spec)?);
+    let is_queued = rollout.spec.rollout_strategy.on_new_revision == OnNewRevision::Queue
+        && desired != *running
+        && history.accepted_revision.as_ref() != Some(&desired);
+    let is_rolling_back = history.quarantined_revisions.contains(running)
+        || rollout.status.as_ref().is_some_and(|status| status.phase == Some(Phase::RollingBack));
+    (is_queued && !is_rolling_back).then_some(running)
+}
+
 /// Returns the last accepted revision that differs from the spec and is not quarantined.
-fn last_accepted<'a>(
-    name: &str,
-    history: &'a RolloutHistory,
-    desired_revision: Option<&Revision>,
-) -> Result<&'a Revision> {
+fn last_accepted<'a>(history: &'a RolloutHistory, desired_revision: Option<&Revision>) -> Option<&'a Revision> {
     let succeeded = |run: &&RunSummary| run.outcome == Some(RunOutcome::Succeeded);
     let runs = history.runs.iter().rev().filter(succeeded).map(|run| &run.revision);
     let mut candidates = history.accepted_revision.iter().chain(runs);
-    let revision = candidates
-        .find(|revision| Some(*revision) != desired_revision && !history.quarantined_revisions.contains(revision));
-    revision.with_context(|| {
+    candidates.find(|revision| Some(*revision) != desired_revision && !history.quarantined_revisions.contains(revision))
+}
+
+fn nothing_to_undo(rollout: &ClusterScopeRollout) -> anyhow::Error {
+    let name = rollout.name_any();
+    let next_step = if rollout.status.as_ref().is_some_and(|status| status.rollback.is_some()) {
         format!(
-            "nothing to undo: rollout {name} has no other accepted revision. Specify one with --to-revision. To list revisions, run: kubectl clusterrollout history {name}"
+            "To return the clusters to their previous state, run: kubectl clusterrollout rollback {name} --reason REASON"
         )
-    })
+    } else {
+        format!("Specify one with --to-revision. To list revisions, run: kubectl clusterrollout history {name}")
+    };
+    anyhow!("nothing to undo: rollout {name} has no other accepted revision. {next_step}")
 }
 
 /// Builds the merge patch that restores the content, overrides and health checks. The other workload fields are
@@ -264,5 +285,35 @@ mod tests {
         let payload = Payload::from(Content::Manifests(Manifests::of(&manifests)));
         let patch = patch(&rollout(4), &FullPayload { payload, manifests: manifests.clone() });
         assert_eq!(patch["spec"], json!({"manifests": manifests, "overrides": null}));
+    }
+
+    #[test]
+    fn rule_56_undo_drops_the_queued_revision_and_keeps_the_run() {
+        let target = |number, history: &RolloutHistory| {
+            let mut rollout = rollout(number);
+            rollout.spec.rollout_strategy.on_new_revision = OnNewRevision::Queue;
+            select_revision(&rollout, history, None, false).unwrap().0.clone()
+        };
+        let mut history = history();
+        assert_eq!(target(5, &history), revision_of(4));
+        assert_eq!(target(4, &history), revision_of(2));
+        history.quarantined_revisions.push(revision_of(4));
+        assert_eq!(target(5, &history), revision_of(2));
+    }
+
+    #[test]
+    fn rule_57_undo_after_a_rollback_restores_the_revision_that_is_accepted_again() {
+        let mut history = history();
+        history.runs.truncate(3);
+        assert_eq!(select_revision(&rollout(3), &history, None, false).unwrap().0, &revision_of(2));
+    }
+
+    #[test]
+    fn rule_57_undo_after_the_first_success_suggests_rollback() {
+        let (mut rollout, mut history) = (rollout(2), history());
+        history.runs.retain(|run| run.run == 2);
+        rollout.status = serde_json::from_value(json!({"rollback": {"revision": revision_of(2)}})).unwrap();
+        let error = select_revision(&rollout, &history, None, false).unwrap_err().to_string();
+        assert!(error.ends_with("rollback checkout --reason REASON"), "{error}");
     }
 }

@@ -1,17 +1,22 @@
-//! Renders a rollout as a tree: its steps, what the current step is waiting for, and members that need attention. No
-//! I/O.
+//! Renders a rollout as a tree: its stages and steps, what the current step is waiting for, and members that need
+//! attention. No I/O.
 
-use crds::{Approval, ClusterScopeRollout, ClusterScopeRolloutStatus, Counts, Phase, Step};
+use crds::{
+    Approval, Canary, ClusterScopeRollout, ClusterScopeRolloutStatus, Counts, Phase, Seconds, StagePhase, Step,
+};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 
-use crate::output::{format_waiting, sanitize_line};
-use crate::time::format_age;
+use crate::output::{format_notes, format_stage, format_waiting, sanitize_line};
+use crate::time::{format_age, format_relative};
 
 /// Maximum number of members listed under a step.
 const MAX_LISTED_CLUSTERS: usize = 12;
 /// ANSI escape sequences for green, red, yellow, gray and reset.
 const COLORS: [&str; 5] = ["\x1b[32m", "\x1b[31m", "\x1b[33m", "\x1b[90m", "\x1b[0m"];
+
+/// A line of the tree: its status symbol, tree prefix and text.
+type Line = (Option<NodeStatus>, String, String);
 
 /// The status of a tree node, which determines its symbol and color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,22 +63,26 @@ pub(crate) fn render(rollout: &ClusterScopeRollout, now: Timestamp, style: Style
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
     let mut lines =
         vec![(Some(NodeStatus::from_phase(status.phase)), String::new(), format_header(rollout, status, now))];
-    let steps = format_steps(rollout);
-    let step_count = steps.len();
-    for (number, step) in (1..).zip(&steps) {
-        let (is_last, is_current) = (number == step_count, i32::try_from(number) == Ok(status.step) && status.run > 0);
-        let node_status = match status.phase {
-            _ if i32::try_from(number).is_ok_and(|number| number < status.step) => NodeStatus::Done,
-            phase if is_current => NodeStatus::from_phase(phase),
-            _ => NodeStatus::Pending,
+    let notes = format_notes(status, |time| format_relative(time, now));
+    lines.extend(notes.into_iter().map(|note| (None, "│  ".to_owned(), note)));
+    if status.stages.is_empty() {
+        lines.extend(step_lines(rollout, status, "", now));
+    }
+    for (index, stage) in status.stages.iter().enumerate() {
+        let is_last = index + 1 == status.stages.len();
+        let node_status = match stage.phase {
+            StagePhase::Pending | StagePhase::Skipped => NodeStatus::Pending,
+            StagePhase::Progressing => NodeStatus::Current,
+            StagePhase::Succeeded => NodeStatus::Done,
+            StagePhase::Failed => NodeStatus::Failed,
         };
-        lines.push((Some(node_status), branch(is_last).to_owned(), step.clone()));
-        if is_current {
-            let trunk = if is_last { "   " } else { "│  " };
-            lines.extend(detail_lines(status, trunk, now));
+        lines.push((Some(node_status), branch(is_last).to_owned(), format_stage(stage)));
+        if stage.name == status.stage {
+            lines.extend(step_lines(rollout, status, indent(is_last), now));
         }
     }
-    if status.run == 0 {
+    let has_current_stage = status.stages.is_empty() || status.stages.iter().any(|stage| stage.name == status.stage);
+    if status.run == 0 || !has_current_stage {
         lines.extend(detail_lines(status, "", now));
     }
     let rendered = lines.into_iter().map(|(node_status, prefix, text)| {
@@ -96,12 +105,52 @@ fn format_header(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStat
     format!("{name}  {phase}  run {}, {} healthy{failed}{elapsed}", status.run, status.healthy_summary)
 }
 
+/// Returns the steps of the current stage, with the details below the current step.
+fn step_lines(
+    rollout: &ClusterScopeRollout,
+    status: &ClusterScopeRolloutStatus,
+    trunk: &str,
+    now: Timestamp,
+) -> Vec<Line> {
+    // While a revision is queued, the spec may have other steps than the run.
+    let canary = steps_in_spec(rollout, &status.stage).filter(|_| status.queued_revision.is_none());
+    let mut steps: Vec<(i32, String)> = (1..).zip(canary.iter().flat_map(format_steps)).collect();
+    if status.run > 0 && status.step == 0 {
+        steps.insert(0, (0, "approval before the stage".to_owned()));
+    } else if status.run > 0 && steps.iter().all(|(number, _)| *number != status.step) {
+        steps.push((status.step, format!("{}%, step {}", status.weight, status.step_summary)));
+    }
+    let mut lines = Vec::new();
+    for (index, (number, text)) in steps.iter().enumerate() {
+        let (is_last, is_current) = (index + 1 == steps.len(), *number == status.step && status.run > 0);
+        let node_status = match status.phase {
+            _ if *number < status.step => NodeStatus::Done,
+            phase if is_current => NodeStatus::from_phase(phase),
+            _ => NodeStatus::Pending,
+        };
+        lines.push((Some(node_status), format!("{trunk}{}", branch(is_last)), text.clone()));
+        if is_current {
+            lines.extend(detail_lines(status, &format!("{trunk}{}", indent(is_last)), now));
+        }
+    }
+    lines
+}
+
+/// Returns the steps and the soak of a stage, or `None` if the spec does not have the stage.
+fn steps_in_spec(rollout: &ClusterScopeRollout, stage_name: &str) -> Option<Canary> {
+    let strategy = &rollout.spec.rollout_strategy;
+    if stage_name.is_empty() {
+        return strategy.canary.clone();
+    }
+    let stage = strategy.stages.iter().find(|stage| stage.name == stage_name)?;
+    Some(Canary { steps: stage.steps.clone(), soak_seconds: stage.soak.map(|Seconds(soak)| soak) })
+}
+
 /// Describes each step, including any implicit final step. The last one includes the soak.
-fn format_steps(rollout: &ClusterScopeRollout) -> Vec<String> {
-    let canary = &rollout.spec.rollout_strategy.canary;
-    let soak = canary.soak_seconds.or_else(|| canary.steps.iter().filter_map(|step| step.pause).max());
+fn format_steps(canary: &Canary) -> Vec<String> {
+    let soak = canary.soak_seconds.or_else(|| canary.steps.iter().filter_map(|step| Some(step.pause?.0)).max());
     let describe = |step: &Step| {
-        let pause = step.pause.filter(|pause| *pause > 0).map(|pause| format!(", pause {}", format_age(pause)));
+        let pause = step.pause.filter(|pause| pause.0 > 0).map(|pause| format!(", pause {}", format_age(pause.0)));
         let approval = step.approval.map(|Approval::Required| ", approval required").unwrap_or_default();
         format!("{}%{}{approval}", step.set_weight, pause.unwrap_or_default())
     };
@@ -129,23 +178,18 @@ fn format_counts(counts: Counts) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-/// Returns the detail lines: member counts, the waiting reason, and members that need attention. Each line is (status
-/// symbol, tree prefix, text).
-fn detail_lines(
-    status: &ClusterScopeRolloutStatus,
-    trunk: &str,
-    now: Timestamp,
-) -> Vec<(Option<NodeStatus>, String, String)> {
+/// Returns the detail lines: member counts, the waiting reason, and members that need attention.
+fn detail_lines(status: &ClusterScopeRolloutStatus, trunk: &str, now: Timestamp) -> Vec<Line> {
     let mut texts: Vec<(Option<NodeStatus>, String)> = Vec::new();
     texts.extend(format_counts(status.counts).map(|text| (None, text)));
     if let Some(waiting) = &status.waiting_on {
         texts.push((None, format_waiting(waiting, now)));
     }
     let members = status.clusters.iter().take(MAX_LISTED_CLUSTERS);
-    texts
-        .extend(members.map(|member| {
-            (Some(NodeStatus::Failed), format!("{}  {}: {}", member.name, member.state, member.message))
-        }));
+    texts.extend(members.map(|member| {
+        let node_status = if member.state == "StageNotReached" { NodeStatus::Pending } else { NodeStatus::Failed };
+        (Some(node_status), format!("{}  {}: {}", member.name, member.state, member.message))
+    }));
     let unlisted_count = status.clusters.len().saturating_sub(MAX_LISTED_CLUSTERS);
     if unlisted_count > 0 {
         texts.push((None, format!("and {unlisted_count} more")));
@@ -159,6 +203,10 @@ fn detail_lines(
 
 fn branch(is_last: bool) -> &'static str {
     if is_last { "└─ " } else { "├─ " }
+}
+
+fn indent(is_last: bool) -> &'static str {
+    if is_last { "   " } else { "│  " }
 }
 
 /// Truncates `text` to `max_chars` characters.
@@ -224,5 +272,34 @@ mod tests {
             rendered(&status, 100),
             "○ checkout  Pending\n├─ ○ 10%, pause 5m\n├─ ○ 50%, approval required\n└─ ○ 100%, soak 5m\n└─ TargetMissing: no MemberCluster"
         );
+    }
+
+    #[test]
+    fn rule_54_tree_expands_the_current_stage() {
+        let object = json!({
+            "metadata": {"name": "checkout"},
+            "spec": {"rolloutStrategy": {"stages": [{"name": "qa"}, {"name": "prod", "soak": "5m"}]}},
+            "status": {"phase": "Holding", "run": 2, "stage": "prod", "step": 0, "healthySummary": "1/3",
+                       "waitingOn": {"reason": "Approval", "message": "m"}, "stages": [
+                {"name": "qa", "phase": "Succeeded", "total": 1, "healthy": 1},
+                {"name": "prod", "phase": "Progressing", "total": 2, "pendingApprovals": [0]}]},
+        });
+        let expected = "\
+● checkout  Holding  run 2, 1/3 healthy
+├─ ✔ qa: Succeeded, 1/1 healthy
+└─ ● prod: Progressing, 0/2 healthy, approval required
+   ├─ ● approval before the stage
+   │  └─ Approval: m
+   └─ ○ 100%, soak 5m";
+        let style = Style { colors: false, width: 100 };
+        assert_eq!(render(&serde_json::from_value(object).unwrap(), Timestamp::UNIX_EPOCH, style).join("\n"), expected);
+    }
+
+    #[test]
+    fn rule_56_steps_of_a_queued_spec_are_not_shown() {
+        let status =
+            json!({"run": 2, "step": 1, "stepSummary": "1/4", "weight": 25, "revision": "a", "queuedRevision": "b"});
+        let text = rendered(&status, 100);
+        assert!(text.ends_with("│  revision b is queued behind a\n└─ ○ 25%, step 1/4"), "{text}");
     }
 }

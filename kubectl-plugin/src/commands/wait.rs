@@ -1,0 +1,288 @@
+//! `wait`: waits for a revision or one of its stages, and reports the outcome as an exit code.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use crds::{
+    ClusterScopeRollout, ClusterScopeRolloutStatus, IMPLICIT_STAGE, OnNewRevision, Payload, Phase, Revision, Stage,
+    StagePhase,
+};
+use rollout_client::{HubClient, RevisionPrefix};
+
+use crate::arguments::Format;
+use crate::commands::action::EXIT_TIMEOUT;
+use crate::commands::watch::{RolloutEvent, RolloutWatcher, print_status};
+
+/// Exit code when another revision replaced the awaited one. Code 2 is a usage error.
+const EXIT_SUPERSEDED: u8 = 4;
+
+/// Why the wait ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Succeeded,
+    /// The status line gives the cause.
+    Failed,
+    Quarantined,
+    Superseded,
+    StageUnknown,
+    StageSkipped,
+    /// The revision succeeded, but the stage may have been skipped.
+    StageUnconfirmed,
+}
+
+/// What the user is waiting for.
+struct Target<'a> {
+    /// `None` follows the spec.
+    revision: Option<RevisionPrefix<'a>>,
+    stage: Option<&'a str>,
+    /// Whether the stage had clusters when the revision's run was last seen. The next run replaces `status.stages`,
+    /// possibly before the last stage was ever shown as succeeded.
+    stage_had_clusters: Option<bool>,
+}
+
+/// Prints status changes until the revision or stage has an outcome, and returns the matching exit code.
+pub(crate) async fn run(
+    hub: &HubClient,
+    name: &str,
+    revision: Option<&str>,
+    stage: Option<&str>,
+    timeout: Duration,
+) -> Result<ExitCode> {
+    let target = Target { revision: revision.map(RevisionPrefix::parse).transpose()?, stage, stage_had_clusters: None };
+    let rollout_watcher = RolloutWatcher::new(hub, Some(name)).await?;
+    let Ok(outcome) = tokio::time::timeout(timeout, wait_for_outcome(rollout_watcher, name, target)).await else {
+        eprintln!("error: timed out waiting for rollout {name}; it is still in progress");
+        return Ok(ExitCode::from(EXIT_TIMEOUT));
+    };
+    let subject = revision.map_or_else(|| "the revision in the spec".to_owned(), |text| format!("revision {text}"));
+    let stage = stage.unwrap_or_default();
+    match outcome? {
+        Outcome::Succeeded => {
+            // The last status line may already describe the next stage or run.
+            if !stage.is_empty() {
+                println!("{name}: stage {stage} succeeded");
+            } else if revision.is_some() {
+                println!("{name}: {subject} succeeded");
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        Outcome::Failed => Ok(ExitCode::FAILURE),
+        Outcome::Superseded => {
+            eprintln!("error: {subject} was superseded, or has not been applied to rollout {name}");
+            Ok(ExitCode::from(EXIT_SUPERSEDED))
+        }
+        Outcome::Quarantined => bail!("{subject} was rolled back and is quarantined"),
+        Outcome::StageUnknown => bail!("rollout {name} has no stage \"{stage}\""),
+        Outcome::StageSkipped => bail!("stage {stage} was skipped because it had no clusters"),
+        Outcome::StageUnconfirmed => bail!(
+            "{subject} succeeded, but the status does not show that stage {stage} ran. To find the run, use: kubectl clusterrollout history {name}"
+        ),
+    }
+}
+
+async fn wait_for_outcome(mut rollout_watcher: RolloutWatcher, name: &str, mut target: Target<'_>) -> Result<Outcome> {
+    let mut last_lines = BTreeMap::new();
+    while let Some(RolloutEvent::Applied(rollout)) = rollout_watcher.next().await {
+        print_status(&rollout, Format::Table, &mut last_lines)?;
+        if let Some(outcome) = target.observe(&rollout) {
+            return Ok(outcome);
+        }
+    }
+    bail!("rollout {name} was deleted")
+}
+
+impl Target<'_> {
+    /// Returns the outcome, or `None` if there is none yet or the status describes an earlier spec.
+    fn observe(&mut self, rollout: &ClusterScopeRollout) -> Option<Outcome> {
+        let status =
+            rollout.status.as_ref().filter(|status| Some(status.observed_generation) == rollout.metadata.generation)?;
+        let (phase, strategy, prefix) = (status.phase?, &rollout.spec.rollout_strategy, self.revision);
+        let reason = status.waiting_on.as_ref().map(|waiting| waiting.reason.as_str());
+        let desired = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
+        let is_target = |revision: &Revision| match prefix {
+            Some(prefix) => prefix.matches(revision),
+            None => desired.as_ref() == Some(revision),
+        };
+        let is_desired = prefix.is_none() || desired.as_ref().is_some_and(is_target);
+        let is_accepted = status.accepted_revision.as_ref().is_some_and(is_target);
+        let previous = status.rollback.as_ref().and_then(|rollback| rollback.previous_revision.as_ref());
+        // The phase and the stages describe the latest run, which may have another revision or be about to be repeated.
+        let owns_run = status.revision.as_ref().is_some_and(is_target) && !(is_desired && phase == Phase::Pending);
+        let is_replaced = phase == Phase::Pending && strategy.on_new_revision == OnNewRevision::Supersede;
+        let is_running = owns_run && status.finished_at.is_none() && !is_replaced;
+
+        let outcome = match (phase, reason) {
+            (_, Some("Invalid" | "PayloadTooLarge")) if is_desired => return Some(Outcome::Failed),
+            (_, Some("DegradedAfterSuccess")) if is_accepted => return Some(Outcome::Failed),
+            (Phase::RollingBack, _) if owns_run => return None,
+            (Phase::RolledBack | Phase::Failed, _) | (_, Some("CatchUpHeld")) if owns_run => {
+                return Some(Outcome::Failed);
+            }
+            _ if status.quarantined_revisions.iter().any(is_target) => {
+                return (!is_running).then_some(Outcome::Quarantined);
+            }
+            // The phase stays `Succeeded` while newly selected members catch up. The spec tolerates deferred members.
+            (Phase::Succeeded, None | Some("Deferred")) if owns_run => Some(Outcome::Succeeded),
+            _ if is_desired || is_running => None,
+            // The next run can start without the phase ever being `Succeeded`.
+            _ if is_accepted || (!owns_run && previous.is_some_and(is_target)) => Some(Outcome::Succeeded),
+            _ => Some(Outcome::Superseded),
+        };
+        self.observe_stage(&strategy.stages, status, owns_run, outcome)
+    }
+
+    /// Narrows the `outcome` of a revision that has not failed to the awaited stage, if there is one.
+    fn observe_stage(
+        &mut self,
+        stages: &[Stage],
+        status: &ClusterScopeRolloutStatus,
+        owns_run: bool,
+        outcome: Option<Outcome>,
+    ) -> Option<Outcome> {
+        let Some(name) = self.stage else { return outcome };
+        let in_spec = stages.iter().find(|stage| stage.name == name);
+        let in_status = status.stages.iter().find(|stage| stage.name == name);
+        let in_run = in_status.filter(|_| owns_run);
+        let is_implicit = name == IMPLICIT_STAGE && !stages.is_empty();
+        if in_spec.is_none() && in_run.is_none() && !is_implicit && self.stage_had_clusters != Some(true) {
+            return Some(Outcome::StageUnknown);
+        }
+        if owns_run && !status.stages.is_empty() {
+            self.stage_had_clusters = Some(in_run.is_some_and(|stage| stage.total > 0));
+        }
+        // A run that ends in a stage also rolls back the stages that had succeeded.
+        let is_rolled_back = status.stages.iter().any(|stage| stage.phase == StagePhase::Failed);
+        match (in_run.map(|stage| stage.phase), outcome) {
+            (Some(StagePhase::Succeeded), _) if !is_rolled_back => Some(Outcome::Succeeded),
+            (Some(StagePhase::Skipped), _) => Some(Outcome::StageSkipped),
+            (_, Some(Outcome::Succeeded)) => {
+                // A run does not start while a required stage is empty (rule 54).
+                let is_required = in_spec.is_some_and(|stage| !stage.optional);
+                let has_clusters = in_status.is_none_or(|stage| stage.total > 0);
+                let has_run = self.stage_had_clusters.unwrap_or(is_required && has_clusters);
+                Some(if has_run { Outcome::Succeeded } else { Outcome::StageUnconfirmed })
+            }
+            _ => outcome,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn workload(version: u8) -> Value {
+        json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": format!("v{version}")}})
+    }
+
+    fn revision(version: u8) -> Revision {
+        Revision::of(&serde_json::from_value(workload(version)).unwrap())
+    }
+
+    /// Returns a rollout with version `desired` in its spec and version `running` in its latest run.
+    fn rollout(desired: u8, running: u8, phase: &str, mut status: Value) -> ClusterScopeRollout {
+        status["observedGeneration"] = json!(3);
+        status["revision"] = json!(revision(running));
+        status["phase"] = json!(phase);
+        let stages = json!([{"name": "qa"}, {"name": "edge", "optional": true}]);
+        let spec =
+            json!({"workload": workload(desired), "rolloutStrategy": {"onNewRevision": "Queue", "stages": stages}});
+        serde_json::from_value(json!({"metadata": {"generation": 3}, "spec": spec, "status": status})).unwrap()
+    }
+
+    fn waiting(reason: &str) -> Value {
+        json!({"waitingOn": {"reason": reason, "message": ""}, "acceptedRevision": revision(1)})
+    }
+
+    fn stage(name: &str, phase: &str) -> Value {
+        json!({"stages": [{"name": name, "phase": phase, "total": 1}]})
+    }
+
+    /// Waits for version 2.
+    fn wait(stage: Option<&str>, updates: &[ClusterScopeRollout]) -> Option<Outcome> {
+        let awaited = revision(2);
+        let revision = Some(RevisionPrefix::parse(awaited.short()).unwrap());
+        let mut target = Target { revision, stage, stage_had_clusters: None };
+        updates.iter().find_map(|rollout| target.observe(rollout))
+    }
+
+    #[test]
+    fn wait_ends_only_for_the_observed_generation() {
+        for (phase, reason, expected) in [
+            ("Succeeded", "Deferred", Some(Outcome::Succeeded)),
+            ("Succeeded", "MemberHealth", None),
+            ("Succeeded", "Invalid", Some(Outcome::Failed)),
+            ("Succeeded", "CatchUpHeld", Some(Outcome::Failed)),
+            ("Succeeded", "DegradedAfterSuccess", Some(Outcome::Failed)),
+            ("Pending", "PayloadTooLarge", Some(Outcome::Failed)),
+            ("RolledBack", "Quarantined", Some(Outcome::Failed)),
+            ("Holding", "Approval", None),
+        ] {
+            let mut target = Target { revision: None, stage: None, stage_had_clusters: None };
+            let mut rollout = rollout(1, 1, phase, waiting(reason));
+            assert_eq!(target.observe(&rollout), expected, "{phase} {reason}");
+            rollout.metadata.generation = Some(4);
+            assert_eq!(target.observe(&rollout), None, "{phase} {reason}");
+        }
+    }
+
+    #[test]
+    fn rule_56_wait_ignores_the_status_of_other_revisions() {
+        let updates = [
+            rollout(2, 1, "Succeeded", stage("qa", "Succeeded")),
+            rollout(2, 1, "Succeeded", waiting("DegradedAfterSuccess")),
+            rollout(2, 1, "RolledBack", waiting("CatchUpHeld")),
+            rollout(2, 1, "Pending", waiting("DependencyNotReady")),
+            rollout(3, 2, "Holding", waiting("Invalid")),
+        ];
+        assert_eq!((wait(None, &updates), wait(Some("qa"), &updates)), (None, None));
+    }
+
+    #[test]
+    fn rule_56_wait_finds_the_outcome_after_the_next_run_has_started() {
+        for (status, expected) in [
+            (json!({"acceptedRevision": revision(2)}), Outcome::Succeeded),
+            (json!({"rollback": {"revision": revision(3), "previousRevision": revision(2)}}), Outcome::Succeeded),
+            (json!({"quarantinedRevisions": [revision(2)]}), Outcome::Quarantined),
+            (json!({}), Outcome::Superseded),
+        ] {
+            assert_eq!(wait(None, &[rollout(4, 4, "Progressing", status)]), Some(expected));
+        }
+        let dropped_from_queue = rollout(3, 1, "Progressing", json!({}));
+        assert_eq!(wait(None, &[dropped_from_queue]), Some(Outcome::Superseded));
+    }
+
+    #[test]
+    fn rule_52_wait_for_a_revert_outlasts_the_rollback() {
+        let status = json!({"acceptedRevision": revision(2)});
+        let updates = [rollout(2, 3, "RollingBack", status.clone()), rollout(2, 2, "Progressing", status)];
+        assert_eq!(wait(None, &updates), None);
+    }
+
+    #[test]
+    fn rule_54_wait_succeeds_only_for_a_stage_that_ran() {
+        for (name, phase, stage_phase, expected) in [
+            ("qa", "Holding", "Progressing", None),
+            ("qa", "Holding", "Succeeded", Some(Outcome::Succeeded)),
+            ("qa", "RollingBack", "Succeeded", None),
+            ("qa", "RolledBack", "Succeeded", Some(Outcome::Failed)),
+            ("qa", "Succeeded", "Skipped", Some(Outcome::StageSkipped)),
+            ("typo", "Succeeded", "Succeeded", Some(Outcome::StageUnknown)),
+            (IMPLICIT_STAGE, "Succeeded", "Succeeded", Some(Outcome::StageUnconfirmed)),
+        ] {
+            let update = rollout(2, 2, phase, stage("qa", stage_phase));
+            assert_eq!(wait(Some(name), &[update]), expected, "{name} {phase} {stage_phase}");
+        }
+        let updates = [
+            rollout(3, 2, "Verifying", stage("edge", "Progressing")),
+            rollout(3, 3, "Progressing", json!({"acceptedRevision": revision(2)})),
+        ];
+        assert_eq!(wait(Some("edge"), &updates), Some(Outcome::Succeeded));
+        assert_eq!(wait(Some("edge"), &updates[1..]), Some(Outcome::StageUnconfirmed));
+        assert_eq!(wait(Some("qa"), &updates[1..]), Some(Outcome::Succeeded));
+    }
+}
