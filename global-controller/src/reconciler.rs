@@ -219,9 +219,19 @@ impl<'a> Driver<'a> {
     }
 
     fn affected_rollouts(&self, dirty: DirtySet, resync: bool) -> BTreeSet<String> {
-        let DirtySet { everything, mut rollouts, assignments: _, members, workloads: _, claims, alerts, leader } =
-            dirty;
+        let DirtySet {
+            everything,
+            mut rollouts,
+            assignments: _,
+            members,
+            workloads: _,
+            claims,
+            dependencies,
+            alerts,
+            leader,
+        } = dirty;
         rollouts.extend(self.caches.hub.rollouts_overlapping(&claims));
+        rollouts.extend(self.caches.hub.read().dependents(&dependencies));
         if !claims.is_empty() {
             // A new or changed rollout may replace a missing one.
             rollouts.extend(self.marker_checks.missing.keys().cloned());

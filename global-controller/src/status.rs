@@ -174,7 +174,17 @@ impl<'a> Publisher<'a> {
     }
 
     fn affected_objects(&self, lane: Lane, dirty: DirtySet, resync: bool, now: Instant) -> BTreeSet<ObjectKey> {
-        let DirtySet { everything, rollouts, assignments: _, members, workloads: _, claims, alerts: _, leader } = dirty;
+        let DirtySet {
+            everything,
+            rollouts,
+            assignments: _,
+            members,
+            workloads: _,
+            claims,
+            dependencies,
+            alerts: _,
+            leader,
+        } = dirty;
         let is_full_resync = everything || resync || leader;
         let due = self.waiting_retries().filter(|(_, at)| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<ObjectKey> = due.collect();
@@ -196,7 +206,8 @@ impl<'a> Publisher<'a> {
             let pending = hub.actions().for_rollout(uid).filter(|action| !has_outcome(action));
             objects.extend(pending.map(|action| ObjectKey::Action(action.name_any())));
         }
-        objects.extend(rollouts.into_iter().chain(claimants).map(ObjectKey::Rollout));
+        objects
+            .extend(rollouts.into_iter().chain(claimants).chain(hub.dependents(&dependencies)).map(ObjectKey::Rollout));
         objects
     }
 

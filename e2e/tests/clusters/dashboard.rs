@@ -97,7 +97,7 @@ async fn dashboard_login_shows_only_permitted_actions() {
     let playground = start_fleet(Options { login: true, ..Options::new(dir.path(), 1, 1) }).await;
     let kubectl = playground.kubectl();
     kubectl.apply_server_side(accounts::USERS).await.unwrap();
-    let strategy = "{canary: {steps: [{setWeight: 100, approval: Required}], soakSeconds: 0}}";
+    let strategy = "{stages: [{name: prod, clusterSelector: {matchLabels: {env: prod}}, approvalBefore: Required}]}";
     apply(&playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, strategy)).await;
     wait_for_reason(&playground, "checkout", "Approval").await;
     let browser = Browser::open(dir.path()).await;
@@ -126,7 +126,7 @@ async fn dashboard_login_shows_only_permitted_actions() {
     assert_eq!(browser.run("return document.querySelectorAll('[data-action]').length;").await.unwrap(), json!(0));
     let direct_request = "return fetch('api/v1/actions', {
         method: 'POST', headers: {'content-type': 'application/json', 'x-rollout-page': '1'},
-        body: JSON.stringify({rollout: 'checkout', button: 'Approve', run: 1, step: 1}),
+        body: JSON.stringify({rollout: 'checkout', button: 'Approve', run: 1, stage: 'prod', step: 0}),
     }).then((response) => response.text());";
     let rejection = browser.run(direct_request).await.unwrap().to_string();
     assert!(rejection.contains("may not approve rollout"), "{rejection}");
@@ -136,13 +136,11 @@ async fn dashboard_login_shows_only_permitted_actions() {
     assert!(confirm_action(&browser, "Abort", "too early").await.starts_with("Aborts the run."));
     browser.wait_until("the rollout as rolled back", &card_script("card.dataset.phase === 'RolledBack'")).await;
     confirm_action(&browser, "Retry", "now it is time").await;
-    assert_eq!(
-        confirm_action(&browser, "Approve", "").await,
-        "Approves the current step, so that the rollout continues."
-    );
+    assert_eq!(confirm_action(&browser, "Approve", "").await, "Approves stage prod, so that its clusters are updated.");
     browser.wait_until("the rollout as succeeded", &card_script("card.dataset.phase === 'Succeeded'")).await;
+    stage_is_shown_and_run_rolls_back_after_success(&browser).await;
     let alba = "system:serviceaccount:users:alba";
-    assert_eq!(kubectl.ok(&["get", "ra", "-o=jsonpath={.items[*].spec.user}"]).await.unwrap(), [alba; 3].join(" "));
+    assert_eq!(kubectl.ok(&["get", "ra", "-o=jsonpath={.items[*].spec.user}"]).await.unwrap(), [alba; 4].join(" "));
     let shell = Shell::new(dir.path(), &[playground.dir()]).with_env("CLUSTERROLLOUT_TOKEN", token("vera").await);
     let history = shell.run("kubectl clusterrollout history checkout --run 2").await;
     assert!(history.lines().any(|line| line.contains("Approved") && line.contains(alba)), "{history}");
@@ -151,6 +149,16 @@ async fn dashboard_login_shows_only_permitted_actions() {
     browser.log_in(&token("una").await).await;
     user_sees_only_permitted_rollouts(&playground, &browser).await;
     tokio::time::timeout(Duration::from_secs(10), browser.page.clone().close()).await.unwrap().unwrap();
+}
+
+async fn stage_is_shown_and_run_rolls_back_after_success(browser: &Browser) {
+    let stage = card_script("card.querySelector('[data-stage=prod]')?.dataset.state === 'done'");
+    browser.wait_until("the stage as succeeded", &stage).await;
+    let row = "document.querySelector('tr[data-member]')";
+    browser.wait_until("the member's stage", &format!("return {row}.textContent.includes('stage prod');")).await;
+    assert!(confirm_action(browser, "Rollback", "memory leak").await.starts_with("Rolls back revision"));
+    let rolled_back = format!("card.dataset.phase === 'RolledBack' && {row}.dataset.image !== '{V2}'");
+    browser.wait_until("the rollback after success", &card_script(&rolled_back)).await;
 }
 
 /// Clicks an action button, confirms the dialog, and returns the dialog's text.

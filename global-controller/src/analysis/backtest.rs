@@ -55,10 +55,11 @@ pub(crate) async fn run(
         }
         let Some(starts) = PauseStarts::spread(i64::from(gate.pause_seconds()), window_seconds, now) else { continue };
         let results = query_history(sources, &gate, starts).await;
+        let label = gate_label(step, &gate);
         let evaluated = tokio::task::spawn_blocking(move || evaluate_pauses(step, &gate, starts, &results)).await;
         match evaluated {
             Ok(evaluated) => backtest.gates.push(evaluated),
-            Err(error) => backtest.notes.push(format!("failed to evaluate step {step}: {error}")),
+            Err(error) => backtest.notes.push(format!("failed to evaluate {label}: {error}")),
         }
     }
     backtest
@@ -105,6 +106,7 @@ async fn query_history(sources: &Sources, gate: &GateBacktest, starts: PauseStar
 /// Evaluates every pause against the query results.
 fn evaluate_pauses(step: usize, gate: &GateBacktest, starts: PauseStarts, results: &GateResults) -> BackTestedGate {
     let mut gate_result = BackTestedGate {
+        stage: gate.stage().to_owned(),
         step,
         members: gate.member_counts().1,
         pauses: 0,
@@ -154,34 +156,41 @@ fn lookup_samples(
     }
 }
 
+fn gate_label(step: usize, gate: &GateBacktest) -> String {
+    match gate.stage() {
+        "" => format!("step {step}"),
+        stage => format!("stage {stage}, step {step}"),
+    }
+}
+
 /// Returns notes on how the back-test of a gate differs from a real run.
 fn gate_notes(step: usize, gate: &GateBacktest, window_seconds: i64) -> Vec<String> {
     let mut notes = Vec::new();
-    let pause = gate.pause_seconds();
+    let (label, pause) = (gate_label(step, gate), gate.pause_seconds());
     if gate.is_measured_by_members() {
-        return vec![format!("step {step} skipped: its queries run on each cluster's own Prometheus (analysis.from)")];
+        return vec![format!("{label} skipped: its queries run on each cluster's own Prometheus (analysis.from)")];
     }
     if i64::from(pause) > window_seconds {
         return vec![format!(
-            "step {step} skipped: its {pause}s pause is longer than the {window_seconds}s back-test window"
+            "{label} skipped: its {pause}s pause is longer than the {window_seconds}s back-test window"
         )];
     }
     if let (total, queried) = gate.member_counts()
         && queried < total
     {
-        notes.push(format!("step {step}: only the first {queried} of {total} clusters were queried"));
+        notes.push(format!("{label}: only the first {queried} of {total} clusters were queried"));
     }
     if let Some(interval) = gate.original_interval() {
         let effective_interval = gate.interval_seconds();
         notes.push(format!(
-            "step {step}: measured every {effective_interval}s instead of {interval}s, so failureLimit tolerates longer failures"
+            "{label}: measured every {effective_interval}s instead of {interval}s, so failureLimit tolerates longer failures"
         ));
     }
     if gate.selects_revision() {
-        notes.push(format!("step {step}: a query uses {{{{revision}}}}, which was not running then; expect no data"));
+        notes.push(format!("{label}: a query uses {{{{revision}}}}, which was not running then; expect no data"));
     }
     if gate.ignores_alerts() {
-        notes.push(format!("step {step}: alerts were skipped because no alert history is available"));
+        notes.push(format!("{label}: alerts were skipped because no alert history is available"));
     }
     notes
 }

@@ -217,28 +217,34 @@ async fn measure(
     (all_samples, history_ops.ok().flatten().unwrap_or_default())
 }
 
-/// Returns the query results of each request. A gate queries either only sources or only members.
+/// Returns the query results of each request. The requests of different stages can have different targets.
 pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<PrometheusResult>> {
-    let member_requests: Option<Vec<(&str, &MeasurementRequest)>> = requests.iter().map(as_member_request).collect();
-    if let Some(due_requests) = member_requests {
-        return members::query_members(
-            &measurer.caches.mirror,
-            &measurer.caches.streams,
-            &measurer.member_queries,
-            &measurer.metrics.queries,
-            &due_requests,
-        )
-        .await;
+    let Measurer { caches, metrics, sources, member_queries, .. } = measurer;
+    let member_requests: Vec<(&str, &MeasurementRequest)> = requests.iter().filter_map(as_member_request).collect();
+    let (from_members, from_sources) = tokio::join!(
+        members::query_members(&caches.mirror, &caches.streams, member_queries, &metrics.queries, &member_requests),
+        query_sources(sources, requests),
+    );
+    let (mut from_members, mut from_sources) = (from_members.into_iter(), from_sources.into_iter());
+    let results = requests.iter().map(|request| match request.target {
+        QueryTarget::Member(_) => from_members.next().unwrap_or_default(),
+        QueryTarget::Source(_) => from_sources.by_ref().take(request.queries.len()).collect(),
+    });
+    results.collect()
+}
+
+/// Returns one result for each query of the requests that use a source, in order.
+async fn query_sources(sources: &Sources, requests: &[MeasurementRequest]) -> Vec<PrometheusResult> {
+    fn key<'a>(one: &SourceQuery<'a>) -> (&'a str, EvalTimes, &'a str) {
+        (one.source, one.times, &one.query.text)
     }
     let queries: Vec<SourceQuery<'_>> =
         requests.iter().flat_map(|request| source_queries(request, EvalTimes::At(request.at))).collect();
     // The preflights of all members contain the same fleet-wide queries, which are sent once.
-    let distinct: BTreeMap<&str, SourceQuery<'_>> = queries.iter().map(|one| (one.query.text.as_str(), *one)).collect();
-    let outputs = queries::run_queries(&measurer.sources, &distinct.values().copied().collect::<Vec<_>>()).await;
-    let by_text: BTreeMap<&str, QueryOutput> = distinct.into_keys().zip(outputs.into_iter().flatten()).collect();
-    let mut results =
-        queries.iter().filter_map(|one| by_text.get(one.query.text.as_str()).cloned()).map(to_prometheus_result);
-    requests.iter().map(|request| results.by_ref().take(request.queries.len()).collect()).collect()
+    let distinct: BTreeMap<_, SourceQuery<'_>> = queries.iter().map(|one| (key(one), *one)).collect();
+    let outputs = queries::run_queries(sources, &distinct.values().copied().collect::<Vec<_>>()).await;
+    let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs.into_iter().flatten()).collect();
+    queries.iter().filter_map(|one| by_key.get(&key(one)).cloned()).map(to_prometheus_result).collect()
 }
 
 fn as_member_request(request: &MeasurementRequest) -> Option<(&str, &MeasurementRequest)> {
@@ -248,14 +254,13 @@ fn as_member_request(request: &MeasurementRequest) -> Option<(&str, &Measurement
     }
 }
 
-/// Returns the queries of a measurement that uses a source.
+/// Returns the queries of a measurement that uses a source, and none for one that uses a member.
 pub(crate) fn source_queries(request: &MeasurementRequest, times: EvalTimes) -> impl Iterator<Item = SourceQuery<'_>> {
     let source = match &request.target {
-        QueryTarget::Source(source) => source,
-        // Unreachable, because no gate mixes sources and members. No source has an empty name.
-        QueryTarget::Member(_) => "",
+        QueryTarget::Source(source) => Some(source.as_str()),
+        QueryTarget::Member(_) => None,
     };
-    request.queries.iter().map(move |query| SourceQuery { source, query, times })
+    request.queries.iter().filter_map(move |query| Some(SourceQuery { source: source?, query, times }))
 }
 
 /// Converts a Prometheus result to the core's type, dropping the labels.

@@ -44,6 +44,11 @@ pub(crate) enum Notification {
         /// The object, in any member.
         target: Target,
     },
+    /// A rollout's spec, accepted revision or quarantine changed. This affects the rollouts that depend on it.
+    Dependency {
+        /// The rollout's name.
+        name: String,
+    },
     /// The alerts received from Alertmanagers changed. This affects rollouts with an alert gate.
     Alerts,
     /// The leader or its term changed.
@@ -86,6 +91,8 @@ pub(crate) struct DirtySet {
     pub workloads: BTreeSet<String>,
     /// Objects whose claims changed.
     pub claims: BTreeSet<Target>,
+    /// Rollouts whose dependents are affected, by name.
+    pub dependencies: BTreeSet<String>,
     /// True if the alerts received from Alertmanagers changed.
     pub alerts: bool,
     /// True if the leader may have changed.
@@ -100,6 +107,7 @@ impl DirtySet {
             Notification::Member { name } => drop(self.members.insert(name)),
             Notification::Workloads { member } => drop(self.workloads.insert(member)),
             Notification::Claims { target } => drop(self.claims.insert(target)),
+            Notification::Dependency { name } => drop(self.dependencies.insert(name)),
             Notification::Alerts => self.alerts = true,
             Notification::Leader => self.leader = true,
             Notification::Everything => self.everything = true,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use kube::api::ObjectMeta;
-use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, Sample, SampleKey, Samples};
+use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, Sample, SampleKey, Samples};
 use serde::de::DeserializeOwned;
 use store::KeyChange;
 
@@ -36,6 +36,29 @@ pub(crate) struct StoredRollout {
     /// The store revision of the header record. The next decision is only written if the header is still at this
     /// revision.
     pub header_revision: u64,
+}
+
+impl StoredRollout {
+    /// Returns the generation at which the accepted revision's run started, or 0 if it is unknown.
+    pub fn accepted_generation(&self) -> i64 {
+        let accepted = self.state.header.accepted_revision.as_ref();
+        accepted.and_then(|revision| self.state.history.last_success(revision)).map_or(0, |run| run.generation)
+    }
+
+    /// Changes the state, and returns notifications for the rollout and, if they are affected, for its dependents.
+    fn update(&mut self, uid: &str, change: impl FnOnce(&mut RolloutState)) -> Vec<Notification> {
+        let read_by_dependents = |stored: &Self| {
+            let header = &stored.state.header;
+            (header.accepted_revision.clone(), header.quarantine.clone(), stored.accepted_generation())
+        };
+        let before = read_by_dependents(self);
+        change(&mut self.state);
+        let mut notifications = rollout_changed(uid);
+        if read_by_dependents(self) != before {
+            notifications.push(Notification::Dependency { name: self.state.header.name.clone() });
+        }
+        notifications
+    }
 }
 
 /// A report with the store revision of its key.
@@ -278,12 +301,7 @@ impl Mirror {
                 }
                 rollout_changed(uid)
             }
-            Some(Key::History { uid }) => {
-                if let Some(stored) = self.rollouts.get_mut(uid) {
-                    stored.state.history.runs = value.and_then(|value| decode(key, value)).unwrap_or_default();
-                }
-                rollout_changed(uid)
-            }
+            Some(Key::History { uid }) => self.apply_history(uid, decode_value(key, value).unwrap_or_default()),
             Some(Key::Payload { uid, revision }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
                     let (payloads, revision) = (&mut stored.state.history.payloads, Revision(revision.to_owned()));
@@ -386,9 +404,13 @@ impl Mirror {
             state: RolloutState::new(&record.header.name, &record.header.uid),
             header_revision: revision,
         });
-        record.write_to(&mut stored.state);
         stored.header_revision = revision;
-        rollout_changed(uid)
+        stored.update(uid, |state| record.write_to(state))
+    }
+
+    fn apply_history(&mut self, uid: &str, runs: Vec<RunHistoryEntry>) -> Vec<Notification> {
+        let Some(stored) = self.rollouts.get_mut(uid) else { return rollout_changed(uid) };
+        stored.update(uid, |state| state.history.runs = runs)
     }
 
     fn apply_assignment(

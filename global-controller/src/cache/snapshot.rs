@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
-    Claims, DesiredState, HubInfo, HubMember, HubRestore, Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability,
-    ReceivedAlerts, Recovery, RolloutState, RunPhase, Summary, find_action_mismatch, is_recovering, select_members,
-    summarize, targets_of,
+    ActionInfo, Claims, Dependencies, DependencyInfo, DesiredState, GateSettings, HubInfo, HubMember, HubRestore,
+    Inputs, Map, MemberInfo, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery, RolloutState, RunPhase,
+    Summary, find_action_mismatch, is_recovering, select_members, summarize, targets_of,
 };
 use tokio::time::Instant;
 
 use super::{Caches, claims};
 use crate::cache::hub::HubRollout;
+use crate::cache::mirror::StoredRollout;
 use crate::common::clock;
 
 /// Maximum number of hub objects that the hub's agent manages. This is how many assignment fences the agent stores.
@@ -64,6 +65,7 @@ impl Caches {
         let desired =
             object.map_or(DesiredState::Deleted { generation: 0 }, |object| object.desired_with(&gates).clone());
         let (desired, hub_member) = self.with_hub_member(desired, uid, members);
+        let dependencies = object.map(|object| self.dependencies(object, &gates)).unwrap_or_default();
         let replaced = object.is_none() && self.is_replaced(uid);
         let (mirror, hub_name) = (self.mirror.read(), &self.hub.hub_member_name);
         let stored = mirror.rollout(uid).cloned();
@@ -107,6 +109,7 @@ impl Caches {
                     .map(|restored| HubRestore { since: restored.since, evidence: restored.evidence.clone() }),
                 scopes,
                 member: hub_member,
+                dependencies,
             },
             recovery: mirror.recovery.map(|recovery| {
                 let (status, is_current) = hub_status(object);
@@ -122,13 +125,37 @@ impl Caches {
             Some(since) => {
                 // Other actions would be rejected for an invalid spec, so they wait.
                 let handled = &state.header.handled;
-                inputs.actions.retain(|one| one.spec.action == ActionKind::Abort || handled.get(&one.uid).is_some());
+                inputs.actions.retain(|one| starts_rollback(one) || handled.get(&one.uid).is_some());
                 postpone_for_validation(since, &state, &inputs)
             }
             None => competitor_unvalidated_since.and_then(|since| upcoming(since + MAX_VALIDATION_WAIT)),
         };
         let is_validated = unvalidated_since.is_none();
         Snapshot { state, header_revision, revision, inputs, is_validated, postponed_until }
+    }
+
+    /// Returns the state of the rollouts that `object` depends on.
+    fn dependencies(&self, object: &HubRollout, gates: &GateSettings) -> Dependencies {
+        let hub = self.hub.read();
+        let cycle = hub.find_cycle(object);
+        let mirror = self.mirror.read();
+        let rollouts = object.depends_on().iter().filter_map(|name| {
+            let dependency = hub.rollout(name).filter(|dependency| !dependency.desired().is_deleted())?;
+            let (uid, desired) = (dependency.metadata.uid.clone()?, dependency.desired_with(gates));
+            let revision = desired.rollout().and_then(|rollout| Some(&rollout.payload.as_ref()?.revision));
+            let stored = mirror.rollout(&uid);
+            let header = stored.map(|stored| &stored.state.header);
+            let info = DependencyInfo {
+                uid,
+                generation: desired.generation(),
+                revision: revision.cloned(),
+                is_quarantined: header.zip(revision).is_some_and(|(header, one)| header.quarantine.contains(one)),
+                accepted_revision: header.and_then(|header| header.accepted_revision.clone()),
+                accepted_generation: stored.map_or(0, StoredRollout::accepted_generation),
+            };
+            Some((name.clone(), info))
+        });
+        Dependencies { rollouts: rollouts.collect(), cycle }
     }
 
     /// Returns true if a stored rollout is on hold as missing, and a rollout on the hub has its name or changes one of
@@ -238,15 +265,19 @@ impl Caches {
 
 /// Returns until when to postpone decisions on a rollout whose spec has been waiting for validation `since` then.
 ///
-/// An abort never waits. A rollback and failure handling wait for a limited time. They all proceed as for an invalid
-/// spec. Recovery always waits, because it rebuilds the run from the spec.
+/// An `Abort` or `Rollback` action never waits. A rollback in progress and failure handling wait for a limited time. They
+/// all proceed as for an invalid spec. Recovery always waits, because it rebuilds the run from the spec.
 fn postpone_for_validation(since: Instant, state: &RolloutState, inputs: &Inputs) -> Option<Instant> {
     let Some(run) = state.run().filter(|_| !is_recovering(state, inputs)) else {
         return Some(Instant::now() + MAX_VALIDATION_WAIT);
     };
-    let has_abort = inputs.actions.iter().any(|action| action.spec.action == ActionKind::Abort);
+    let is_urgent = inputs.actions.iter().any(starts_rollback);
     let wait = if run.phase == RunPhase::RollingBack { ROLLBACK_VALIDATION_WAIT } else { MAX_VALIDATION_WAIT };
-    upcoming(since + wait).filter(|_| !has_abort)
+    upcoming(since + wait).filter(|_| !is_urgent)
+}
+
+fn starts_rollback(action: &ActionInfo) -> bool {
+    matches!(action.spec.action, ActionKind::Abort | ActionKind::Rollback)
 }
 
 /// Returns the deadline, unless it has passed.

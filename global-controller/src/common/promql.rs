@@ -26,16 +26,16 @@ pub(crate) async fn run_parser<T: Send + 'static>(job: impl FnOnce() -> T + Send
     POOL.run(&[], job).await
 }
 
-/// Returns the problems that an analysis has if its queries are PromQL. The core crate does not parse PromQL.
-pub(crate) fn validate_queries(analysis: &Analysis) -> Vec<Problem> {
-    analysis.queries().into_iter().filter_map(|(field, query)| validate_query(&field, query)).collect()
+/// Returns the problems that the analysis at `field` has if its queries are PromQL. The core crate does not parse PromQL.
+pub(crate) fn validate_queries(field: &str, analysis: &Analysis) -> Vec<Problem> {
+    analysis.queries(field).into_iter().filter_map(|(field, query)| validate_query(&field, query)).collect()
 }
 
 /// Returns the problem with one query, rendered for a sample member.
 pub(crate) fn validate_query(field: &str, query: &Template) -> Option<Problem> {
     let error = check_syntax(&query.render_example()).err()?;
     let message = format!(
-        "must be PromQL: {error}; for MetricsQL or newer syntax, set queryLanguage in spec.analysis or the source"
+        "must be PromQL: {error}; for MetricsQL or newer syntax, set queryLanguage in the analysis or the source"
     );
     let value = crds::shorten_message(query.as_str(), MAX_QUOTED_CHARS);
     Some(Problem { field: field.to_owned(), value, message, scope: ProblemScope::Field })

@@ -281,6 +281,7 @@ pub(crate) fn decision_record(decision: &Decision, at: Millis, (replica_id, term
         term,
         rollout: header.name.clone(),
         run: header.runs_started,
+        stage: run.map(|run| run.stage_name().to_owned()).unwrap_or_default(),
         step: run.and_then(|run| i64::try_from(run.step_number()).ok()).unwrap_or_default(),
         phase: run.map(|run| run.phase.as_str().to_owned()).unwrap_or_default(),
         hold_reason: paused.or_else(|| header.held_for.clone()).unwrap_or_default(),

@@ -23,8 +23,8 @@ pub(crate) use filter::filtered_updates;
 pub(crate) use types::{ClusterView, RolloutView};
 pub(crate) use update::{GZIP_HEADER, Update};
 
-use crate::cache::Caches;
 use crate::cache::bus::DirtySet;
+use crate::cache::{self, Caches};
 use crate::common::clock;
 
 /// Debounce interval for changes.
@@ -52,10 +52,12 @@ pub(crate) struct Snapshot<'a> {
     rollouts: Vec<&'a RolloutView>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Views {
     clusters: BTreeMap<String, ClusterView>,
     rollouts: BTreeMap<String, RolloutView>,
+    /// The latest snapshot of each rollout that has stages, by name, for looking up the stage of a member.
+    staged: BTreeMap<String, cache::Snapshot>,
     leader: Option<Leader>,
 }
 
@@ -143,9 +145,19 @@ impl DashboardView {
     }
 
     fn refresh(&self, dirty: DirtySet, resync: bool) {
-        let DirtySet { everything, mut rollouts, assignments, members, workloads, claims, alerts: _, leader: _ } =
-            dirty;
+        let DirtySet {
+            everything,
+            mut rollouts,
+            assignments,
+            members,
+            workloads,
+            claims,
+            dependencies,
+            alerts: _,
+            leader: _,
+        } = dirty;
         rollouts.extend(self.caches.hub.rollouts_overlapping(&claims));
+        rollouts.extend(self.caches.hub.read().dependents(&dependencies));
         let (all_rollouts, all_members) = (everything || resync || !members.is_empty(), everything || resync);
         let workload_members: BTreeSet<String> =
             workloads.into_iter().chain(assignments.into_iter().map(|(member, _)| member)).collect();
@@ -171,7 +183,16 @@ impl DashboardView {
             let object = self.caches.hub.read().rollout_by_uid(uid).cloned();
             let Some(object) = object else { continue };
             let Some(summary) = self.caches.summary(uid, member_info) else { continue };
-            let view = RolloutView::of(&object, summary);
+            let view = RolloutView::of(
+                &object,
+                self.caches.mirror.read().rollout(uid).and_then(|stored| stored.state.run()),
+                summary,
+            );
+            if view.stages.is_empty() {
+                views.staged.remove(&view.name);
+            } else if let Some(snapshot) = self.caches.catch_panic(uid, || self.caches.snapshot(uid, member_info)) {
+                views.staged.insert(view.name.clone(), snapshot);
+            }
             if views.rollouts.get(&view.name) != Some(&view) {
                 self.publish("rollout", &view);
                 views.rollouts.insert(view.name.clone(), view);
@@ -182,6 +203,7 @@ impl DashboardView {
             views.rollouts.keys().filter(|name| !current_names.contains(*name)).cloned().collect();
         for name in removed {
             views.rollouts.remove(&name);
+            views.staged.remove(&name);
             self.publish("rollout-removed", &RemovalEvent { name });
         }
     }
@@ -196,7 +218,9 @@ impl DashboardView {
                 continue;
             };
             let age = self.caches.liveness.lock().heartbeat_age(name, now);
-            let view = ClusterView::of(name, member_info, &self.caches.mirror.read());
+            let view = ClusterView::of(name, member_info, &self.caches.mirror.read(), |rollout| {
+                views.staged.get(rollout).map(|snapshot| snapshot.state.stage_of(name, &snapshot.inputs).to_owned())
+            });
             if views.clusters.get(name) != Some(&view) {
                 self.publish("cluster", &view.with_heartbeat_age(age));
                 views.clusters.insert(name.clone(), view);

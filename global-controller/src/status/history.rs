@@ -6,6 +6,9 @@
 //! | `decisions/<uid>/<run>` | `DecisionRecord`s, moved here once they are older than the latest few hundred |
 //! | `curves/<uid>/<run>` | `Round`s: all for a few weeks; one per minute and all failures for the journal's retention
 //! |
+//!
+//! The journal is append-only, but a successful run can still be rolled back (rule 57). A `RunRecord` without an outcome
+//! is a tombstone for the run's previous record.
 
 pub(crate) mod read;
 
@@ -39,25 +42,30 @@ fn journal_time(at: Millis) -> u64 {
     u64::try_from(at).unwrap_or_default()
 }
 
-/// Returns the operation that records the runs that a decision finished, or `None` if it finished none.
+/// Returns the operation that records the runs that a decision finished or reopened, or `None` if there are none.
 pub(crate) fn record_finished_runs(
     before: &RolloutState,
     after: &RolloutState,
 ) -> Result<Option<Op>, serde_json::Error> {
-    let runs: Vec<RunRecord> = newly_finished(before, after).map(|run| read::run_record(after, run)).collect();
+    let mut runs = Vec::new();
+    for run in &after.history.runs {
+        let previous = outcome_in(before, run.number);
+        if run.outcome != previous {
+            runs.extend(previous.map(|_| read::run_record(after, &RunHistoryEntry { outcome: None, ..run.clone() })));
+            runs.extend(run.outcome.map(|_| read::run_record(after, run)));
+        }
+    }
     record_runs(after, &runs)
 }
 
-/// Returns the runs that a decision finished.
-fn newly_finished<'a>(before: &'a RolloutState, after: &'a RolloutState) -> impl Iterator<Item = &'a RunHistoryEntry> {
-    let was_finished =
-        |number: i64| before.history.runs.iter().any(|run| run.number == number && run.outcome.is_some());
-    after.history.runs.iter().filter(move |run| run.outcome.is_some() && !was_finished(run.number))
+fn outcome_in(state: &RolloutState, number: i64) -> Option<RunOutcome> {
+    state.history.runs.iter().find(|run| run.number == number)?.outcome
 }
 
 /// Exports the root span of each run that a decision finished.
 pub(crate) fn end_traces(before: &RolloutState, after: &RolloutState) {
-    for run in newly_finished(before, after) {
+    for run in after.history.runs.iter().filter(|run| run.outcome.is_some() && outcome_in(before, run.number).is_none())
+    {
         end_trace(after, run);
     }
 }

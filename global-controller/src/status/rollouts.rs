@@ -51,7 +51,12 @@ pub(super) async fn publish(
     let Some(summary) = caches.summary(uid, member_facts) else { return Ok(false) };
     let mut after = summary.status;
     after.conditions = build_conditions(&before.conditions, &summary.conditions, after.observed_generation);
-    let record_metrics = || metrics.record_status(&object.name_any(), &before, &after, clock::now_millis());
+    let record_metrics = || {
+        if let Some(stored) = caches.mirror.read().rollout(uid) {
+            metrics.record_replaced_run(&object.name_any(), after.run, &stored.state.history.runs);
+        }
+        metrics.record_status(&object.name_any(), &before, &after, clock::now_millis());
+    };
     if after == before {
         record_metrics();
         return Ok(false);

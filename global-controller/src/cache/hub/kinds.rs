@@ -77,16 +77,16 @@ impl CachedKind for HubRollout {
         let object = Arc::new(object);
         let old = cache.rollouts.insert(name.clone(), Arc::clone(&object));
         cache.rollout_names.insert(uid.clone(), name);
-        let Some(old) = old else { return notifications_for(&object, &uid) };
+        let Some(old) = old else { return notifications_for(cache, &object, &uid) };
         // Claims depend only on the spec, and deletion also increments the generation. A status change does not affect
         // other rollouts.
         if old.uid() == object.uid() && old.metadata.generation == object.metadata.generation {
             return vec![Notification::Rollout { uid }];
         }
-        let mut notifications = notifications_for(&object, &uid);
+        let mut notifications = notifications_for(cache, &object, &uid);
         // The old spec's targets may now be free. For example, an unreadable rollout claims nothing.
         let old_uid = old.uid().unwrap_or_default();
-        notifications.extend(notifications_for(&old, &old_uid));
+        notifications.extend(notifications_for(cache, &old, &old_uid));
         // The rollout was recreated under the same name before the deletion was observed.
         if old_uid != uid {
             cache.rollout_names.remove(&old_uid);
@@ -101,7 +101,7 @@ impl CachedKind for HubRollout {
         match cache.rollouts.get(&name).filter(|cached| cached.metadata.uid == deleted.uid).cloned() {
             Some(cached) => {
                 cache.rollouts.remove(&name);
-                notifications_for(&cached, &uid)
+                notifications_for(cache, &cached, &uid)
             }
             None => vec![Notification::Rollout { uid }],
         }
@@ -112,10 +112,13 @@ impl CachedKind for HubRollout {
     }
 }
 
-/// Returns notifications for the rollout and for those that may be waiting for its targets.
-pub(super) fn notifications_for(object: &HubRollout, uid: &str) -> Vec<Notification> {
+/// Returns notifications for the rollout and for those that may be waiting for its targets or depend on it.
+pub(super) fn notifications_for(cache: &HubCache, object: &HubRollout, uid: &str) -> Vec<Notification> {
     let claims = object.targets().into_iter().map(|target| Notification::Claims { target });
-    [Notification::Rollout { uid: uid.to_owned() }].into_iter().chain(claims).collect()
+    // The change may close or break a cycle. If the rollout is on several, the periodic resync covers the longer ones.
+    let names = [object.name_any()].into_iter().chain(cache.find_cycle(object));
+    let dependencies = names.map(|name| Notification::Dependency { name });
+    [Notification::Rollout { uid: uid.to_owned() }].into_iter().chain(claims).chain(dependencies).collect()
 }
 
 impl CachedKind for MemberCluster {

@@ -13,7 +13,9 @@ use crds::FINALIZER;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Resource;
 use kube::api::ObjectMeta;
-use rollout_core::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, Problem, ProblemScope};
+use rollout_core::{
+    FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, Problem, ProblemScope, STAGES_LIMIT,
+};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer as _, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -135,6 +137,14 @@ struct LargeFields<'a> {
     overrides: Option<&'a RawValue>,
     #[serde(borrow)]
     workload: Option<&'a RawValue>,
+    #[serde(borrow, default)]
+    rollout_strategy: LargeStrategyFields<'a>,
+}
+
+#[derive(Default, Deserialize)]
+struct LargeStrategyFields<'a> {
+    #[serde(borrow)]
+    stages: Option<&'a RawValue>,
 }
 
 impl RawObject {
@@ -221,8 +231,14 @@ fn within(json: Option<&RawValue>, limit: JsonSize) -> Option<&str> {
 pub(crate) fn check_spec_size(spec: &str) -> Option<Problem> {
     let size = JsonSize::of(spec);
     let problem = SPEC_LIMIT.check(size)?;
-    let LargeFields { manifests, overrides, workload } = serde_json::from_str(spec).unwrap_or_default();
-    let fields = [(manifests, MANIFESTS_LIMIT), (overrides, OVERRIDES_LIMIT), (workload, FIELDS_LIMIT)];
+    let LargeFields { manifests, overrides, workload, rollout_strategy } =
+        serde_json::from_str(spec).unwrap_or_default();
+    let fields = [
+        (manifests, MANIFESTS_LIMIT),
+        (overrides, OVERRIDES_LIMIT),
+        (workload, FIELDS_LIMIT),
+        (rollout_strategy.stages, STAGES_LIMIT),
+    ];
     // The text includes escapes and other fields, so only blame a field that makes up most of the spec.
     let blamed = fields.into_iter().find_map(|(json, limit)| {
         let part = JsonSize::of(json?.get());

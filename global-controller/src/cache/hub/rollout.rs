@@ -33,8 +33,9 @@ pub(crate) struct HubRollout {
 #[derive(Debug)]
 struct CachedSpec {
     desired: DesiredState,
-    /// Replaces `desired` while the queries must be PromQL, which depends on the configuration. `None` if they are.
-    invalid_promql: Option<DesiredState>,
+    /// For each analysis, what replaces `desired` while its queries must be PromQL, which depends on the configuration.
+    /// `None` if they are.
+    invalid_promql: Vec<Option<DesiredState>>,
     hash: SpecHash,
     /// The objects that the spec changes, or `None` if their names are unreadable.
     objects: Option<Vec<ObjectRef>>,
@@ -176,8 +177,15 @@ impl HubRollout {
 
     /// Like [`Self::desired`], but invalid if a query must be PromQL under these `settings` and is not.
     pub fn desired_with(&self, settings: &GateSettings) -> &DesiredState {
-        let is_promql = || analysis_of(self.desired()).is_some_and(|analysis| settings.is_promql(analysis));
-        self.spec.invalid_promql.as_ref().filter(|_| is_promql()).unwrap_or(self.desired())
+        analyses_of(self.desired())
+            .zip(&self.spec.invalid_promql)
+            .find_map(|((_, analysis), invalid)| invalid.as_ref().filter(|_| settings.is_promql(analysis)))
+            .unwrap_or(self.desired())
+    }
+
+    /// Returns the names in `spec.dependsOn`, or none if the spec is not valid.
+    pub fn depends_on(&self) -> &[String] {
+        self.desired().rollout().map(|rollout| rollout.depends_on.as_slice()).unwrap_or_default()
     }
 
     /// Returns the manifests as a JSON list, if the spec is valid and has the `expected` manifests.
@@ -217,7 +225,7 @@ impl CachedSpec {
         let release = concat!(env!("CARGO_PKG_VERSION"), ", unread").to_owned();
         Self {
             desired: desired(metadata, || Err(vec![problem])),
-            invalid_promql: None,
+            invalid_promql: Vec::new(),
             hash: SpecHash { release, hash: raw_hash.clone() },
             objects: ClusterScopeRolloutSpec::objects_in_json(json),
             raw_hash,
@@ -266,25 +274,30 @@ fn desired(metadata: &ObjectMeta, validate_spec: impl FnOnce() -> Result<Rollout
     }
 }
 
-fn analysis_of(desired: &DesiredState) -> Option<&Analysis> {
-    desired.rollout()?.analysis.as_ref()
+/// Returns the analyses of the spec and its stages, each with its field path.
+fn analyses_of(desired: &DesiredState) -> impl Iterator<Item = (String, &Analysis)> {
+    desired.rollout().into_iter().flat_map(|rollout| rollout.pipeline.analyses())
 }
 
-fn invalid_promql(desired: &DesiredState) -> Option<DesiredState> {
-    let problems = promql::validate_queries(analysis_of(desired)?);
-    (!problems.is_empty())
-        .then(|| DesiredState::Invalid { problems: problems.into(), generation: desired.generation() })
+fn invalid_promql(desired: &DesiredState) -> Vec<Option<DesiredState>> {
+    let states = analyses_of(desired).map(|(field, analysis)| {
+        let problems = promql::validate_queries(&field, analysis);
+        (!problems.is_empty())
+            .then(|| DesiredState::Invalid { problems: problems.into(), generation: desired.generation() })
+    });
+    states.collect()
 }
 
-fn address_problem(rollout: &Rollout) -> Option<Problem> {
-    let value = rollout.analysis.as_ref()?.address.as_ref()?.to_string();
+fn address_problem(field: &str, analysis: &Analysis) -> Option<Problem> {
+    let value = analysis.address.as_ref()?.to_string();
     let message = prometheus_query::Address::parse(&value, false).err()?.to_string();
-    Some(Problem { field: "spec.analysis.prometheus.address".to_owned(), value, message, scope: ProblemScope::Field })
+    Some(Problem { field: format!("{field}.prometheus.address"), value, message, scope: ProblemScope::Field })
 }
 
 fn validate_rollout(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     let rollout = validate(object)?;
-    let mut problems = Vec::from_iter(address_problem(&rollout));
+    let mut problems: Vec<Problem> =
+        rollout.pipeline.analyses().filter_map(|(field, analysis)| address_problem(&field, analysis)).collect();
     problems.extend(cel_health::validate(&object.spec.health_check_exprs).into_iter().map(|error| Problem {
         field: format!("spec.healthCheckExprs{}", error.field),
         value: error.value,

@@ -60,6 +60,27 @@ fn query_that_panics_parser_is_reported() {
     assert!(rollout.desired_with(&settings).rollout().is_some(), "the source decides about another dialect");
 }
 
+#[test]
+fn rule_54_each_stage_is_checked_in_the_language_of_its_source() {
+    let stage = |name: &str| {
+        let metrics = json!([{"name": "x", "query": "up offset 1e30", "condition": "value < 1"}]);
+        let analysis = json!({"prometheus": {"source": name}, "metrics": metrics});
+        json!({"name": name, "targetClusters": [name], "soak": 60, "analysis": analysis})
+    };
+    let strategy = json!({"canary": null, "stages": [stage("m1"), stage("m2")]});
+    let rollout = HubRollout::new(checkout(&json!({"spec": {"rolloutStrategy": strategy}})));
+    let mut settings = GateSettings::default();
+    settings.query_languages.insert("m1".to_owned(), crds::QueryLanguage::MetricsQl);
+    let DesiredState::Invalid { problems, .. } = rollout.desired_with(&settings) else { panic!("{rollout:?}") };
+    assert_eq!(problems[0].field, "spec.rolloutStrategy.stages[1].analysis.metrics[0].query");
+}
+
+#[test]
+fn oversized_stages_are_named_before_parsing() {
+    let spec = json!({"rolloutStrategy": {"stages": ["x".repeat(600_000)]}});
+    assert_eq!(check_spec_size(&spec.to_string()).unwrap().field, "spec.rolloutStrategy.stages");
+}
+
 /// Reads and validates a rollout with this manifest.
 fn with_manifest(manifest: &serde_json::Value) -> HubRollout {
     let patch = json!({"metadata": {"resourceVersion": "7"}, "spec": {"workload": null, "manifests": [manifest]}});

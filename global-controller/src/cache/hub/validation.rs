@@ -75,8 +75,8 @@ impl<V: Fn(&HubRollout) -> HubRollout + Clone + Send + Sync + 'static> Validator
                 }
                 _ => self.incidents.clear::<ClusterScopeRollout>(&rollout.name_any()),
             }
-            // Newer rollouts with the same targets have been waiting for this result.
-            let notifications = notifications_for(&rollout, uid);
+            // Dependents and newer rollouts with the same targets have been waiting for this result.
+            let notifications = notifications_for(cache, &rollout, uid);
             HubRollout::put(cache, rollout);
             notifications
         });

@@ -93,6 +93,7 @@ fn deleted_keys_leave_no_entries() {
         finished_at: None,
         outcome: None,
         reason: String::new(),
+        expedited_by: None,
     };
     mirror.apply(&put(keys::history("u"), &[&past_run]), 1);
     mirror.apply(&put(keys::payload("u", &revision), &payload), 1);

@@ -22,6 +22,7 @@ fn populated_metrics() -> Metrics {
     metrics.alerts.record_post("alertmanager", true);
     let status = json!({
         "run": 1, "step": 1, "stepSummary": "1/1", "phase": "Succeeded", "counts": {"total": 1, "healthy": 1},
+        "stage": "prod", "stages": [{"name": "prod", "phase": "Succeeded", "total": 1, "healthy": 1}],
         "startedAt": "1970-01-01T00:00:00Z", "finishedAt": "1970-01-01T00:01:00Z",
         "gate": {"verdict": "Pass", "message": ""}, "waitingOn": {"reason": "Pause", "message": ""},
     });

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Error;
 use std::sync::Arc;
 
-use crds::{ClusterScopeRolloutStatus, Counts, Phase, Verdict, millis_from_time};
+use crds::{
+    ClusterScopeRolloutStatus, Counts, Phase, Revision, RunOutcome, StagePhase, StageStatus, Verdict, millis_from_time,
+};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric as _};
@@ -16,9 +18,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use rollout_core::Millis;
+use rollout_core::{Millis, RunHistoryEntry};
 
-/// Maximum number of rollouts with metrics. Each has about 50 series, and further rollouts have none.
+/// Maximum number of rollouts with metrics. Each has about 50 series and 3 per stage, and further rollouts have none.
 const MAX_ROLLOUTS: usize = 500;
 /// Histogram buckets in seconds, from a wave without pauses, through the one-hour SLO, to three days.
 const DURATION_BUCKETS: [f64; 12] =
@@ -60,6 +62,9 @@ struct StatusMetrics {
     phase: Option<Phase>,
     counts: Counts,
     run: i64,
+    queued_revision: Option<Revision>,
+    stage: String,
+    stages: Vec<StageStatus>,
     step: i32,
     step_count: i64,
     waiting_reason: Option<String>,
@@ -70,8 +75,12 @@ struct StatusMetrics {
     /// True if the last wave finished updating in this run, or never will.
     has_last_wave_updated: bool,
     has_ended: bool,
-    /// The start time of the step, or `None` if it started under another leader.
+    /// The start time of the step, or `None` if it started under another leader or the run has ended.
     step_started_at: Option<Millis>,
+}
+
+fn whole_seconds(duration: Millis) -> f64 {
+    f64::from(i32::try_from(duration.max(0) / 1000).unwrap_or(i32::MAX))
 }
 
 fn duration_histogram() -> Histogram {
@@ -124,7 +133,7 @@ impl RolloutMetrics {
         }
         let old = statuses.get(name).cloned().unwrap_or_else(|| StatusMetrics::from_status(before));
         let mut new = StatusMetrics::from_status(after);
-        let seconds_since = |since: Millis| f64::from(i32::try_from((now - since).max(0) / 1000).unwrap_or(i32::MAX));
+        let seconds_since = |since: Millis| whole_seconds(now - since);
         let labels = || RolloutLabels { rollout: name.to_owned() };
         let is_new_run = old.run != new.run;
         if is_new_run {
@@ -132,8 +141,10 @@ impl RolloutMetrics {
         } else {
             new.has_first_healthy |= old.has_first_healthy;
             new.has_last_wave_updated |= old.has_last_wave_updated;
-            new.step_started_at = if old.step == new.step { old.step_started_at } else { Some(now) };
-            if let Some(since) = old.step_started_at.filter(|_| old.step != new.step) {
+            let is_same_step = (&old.stage, old.step) == (&new.stage, new.step);
+            new.step_started_at = if is_same_step { old.step_started_at } else { Some(now) };
+            // Step 0 only waits for an approval.
+            if let Some(since) = old.step_started_at.filter(|_| !is_same_step && old.step > 0) {
                 self.wave_durations.get_or_create(&labels()).observe(seconds_since(since));
             }
         }
@@ -144,7 +155,9 @@ impl RolloutMetrics {
             if new.is_last_wave_updated() && (is_new_run || !old.has_last_wave_updated) {
                 self.time_to_last_member.get_or_create(&labels()).observe(seconds_since(started));
             }
-            if let Some(phase) = new.phase.filter(|_| new.has_ended && (is_new_run || !old.has_ended)) {
+            // A rollback after success ends the run again, and may be too short to appear in a status.
+            let is_undone = old.phase == Some(Phase::Succeeded) && new.phase == Some(Phase::RolledBack);
+            if let Some(phase) = new.phase.filter(|_| new.has_ended && (is_new_run || !old.has_ended || is_undone)) {
                 if let Some(since) = new.step_started_at.filter(|_| phase == Phase::Succeeded) {
                     self.wave_durations.get_or_create(&labels()).observe(seconds_since(since));
                 }
@@ -157,7 +170,24 @@ impl RolloutMetrics {
                 .get_or_create(&VerdictLabels { rollout: name.to_owned(), verdict: verdict.as_str() })
                 .inc();
         }
+        new.step_started_at = new.step_started_at.filter(|_| !new.has_ended);
         statuses.insert(name.to_owned(), new);
+    }
+
+    /// Records the end of the tracked run if `current_run` has replaced it. A queued revision starts at once, so no
+    /// status may show that end. Call this before [`Self::record_status`].
+    pub fn record_replaced_run(&self, name: &str, current_run: i64, history: &[RunHistoryEntry]) {
+        let replaced = self.lock().get(name).filter(|old| old.run < current_run && !old.has_ended).map(|old| old.run);
+        let Some(run) = history.iter().find(|run| Some(run.number) == replaced) else { return };
+        let phase = match run.outcome {
+            Some(RunOutcome::Succeeded) => Phase::Succeeded,
+            Some(RunOutcome::RolledBack | RunOutcome::Aborted) => Phase::RolledBack,
+            Some(RunOutcome::Failed) => Phase::Failed,
+            _ => return,
+        };
+        let labels = OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() };
+        let duration = run.finished_at.map_or(0, |at| at - run.started_at);
+        self.run_durations.get_or_create(&labels).observe(whole_seconds(duration));
     }
 
     /// Removes the metrics of all rollouts not in `names`.
@@ -196,6 +226,9 @@ impl StatusMetrics {
             phase: status.phase,
             counts: status.counts,
             run: status.run,
+            queued_revision: status.queued_revision.clone(),
+            stage: status.stage.clone(),
+            stages: status.stages.clone(),
             step: status.step,
             step_count: steps.unwrap_or_default(),
             waiting_reason: status.waiting_on.as_ref().map(|on| on.reason.clone()),
@@ -211,7 +244,10 @@ impl StatusMetrics {
 
     /// Returns true if the last wave finished updating, so that the run is soaking or has succeeded.
     fn is_last_wave_updated(&self) -> bool {
-        i64::from(self.step) == self.step_count && matches!(self.phase, Some(Phase::Verifying | Phase::Succeeded))
+        let has_next_stage = self.stages.iter().any(|stage| stage.phase == StagePhase::Pending && stage.total > 0);
+        !has_next_stage
+            && i64::from(self.step) == self.step_count
+            && matches!(self.phase, Some(Phase::Verifying | Phase::Succeeded))
     }
 
     /// Returns the member counts by state. They add up to the number of planned members.
@@ -242,8 +278,12 @@ impl Collector for RolloutMetrics {
             Ok::<(), Error>(())
         };
         encode_gauge("run", "Number of the latest run", None, &|status| Some(status.run))?;
-        encode_gauge("step", "Current step of the run, starting at 1", None, &|status| Some(status.step.into()))?;
-        encode_gauge("steps", "Number of steps in the run", None, &|status| Some(status.step_count))?;
+        encode_gauge("step", "Current step of the stage, or 0 before its approval", None, &|status| {
+            Some(status.step.into())
+        })?;
+        encode_gauge("steps", "Number of steps in the current stage", None, &|status| Some(status.step_count))?;
+        let help = "1 if a revision is waiting for the current run to finish";
+        encode_gauge("revision_queued", help, None, &|status| Some(status.queued_revision.is_some().into()))?;
         let help = "Members that failed in the run";
         encode_gauge("members_failed", help, None, &|status| Some(status.counts.failed.into()))?;
         let help = "Members whose agent is unreachable";
@@ -275,8 +315,33 @@ impl Collector for RolloutMetrics {
                     .encode(members.encode_family(&[("rollout", rollout.as_str()), ("state", state)])?)?;
             }
         }
-        Ok(())
+        encode_stages(&mut encoder, &statuses)
     }
+}
+
+fn encode_stages(encoder: &mut DescriptorEncoder<'_>, statuses: &BTreeMap<String, StatusMetrics>) -> Result<(), Error> {
+    let stages: Vec<(&str, &StageStatus)> = statuses
+        .iter()
+        .flat_map(|(rollout, status)| status.stages.iter().map(move |stage| (rollout.as_str(), stage)))
+        .collect();
+    let help = "1 for the phase of each stage in the latest run";
+    let mut phases = encoder.encode_descriptor("stage_phase", help, None, MetricType::Gauge)?;
+    for &(rollout, stage) in &stages {
+        let labels = [("rollout", rollout), ("stage", stage.name.as_str()), ("phase", stage.phase.as_str())];
+        ConstGauge::new(1_i64).encode(phases.encode_family(&labels)?)?;
+    }
+    let mut encode_count = |name, help, count: fn(&StageStatus) -> i32| {
+        let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for &(rollout, stage) in &stages {
+            let labels = [("rollout", rollout), ("stage", stage.name.as_str())];
+            ConstGauge::new(i64::from(count(stage))).encode(metric.encode_family(&labels)?)?;
+        }
+        Ok::<(), Error>(())
+    };
+    encode_count("stage_members", "Members of the stage", |stage| stage.total)?;
+    encode_count("stage_members_healthy", "Members of the stage that are healthy at the revision", |stage| {
+        stage.healthy
+    })
 }
 
 #[cfg(test)]
@@ -366,6 +431,50 @@ mod tests {
         let failed = status(&json!({"phase": "RolledBack", "finishedAt": "2026-01-01T00:10:00Z"}));
         metrics.record_status("checkout", &status(&json!({})), &failed, START + 600_000);
         assert!(!encode_metrics(&metrics).contains("first_member_seconds_count"));
+    }
+
+    #[test]
+    fn stages_and_rollback_after_success_are_counted() {
+        let (metrics, end) = (RolloutMetrics::default(), "2026-01-01T00:01:00Z");
+        let pending = json!([{"name": "prod", "phase": "Pending", "total": 1}]);
+        for (seconds, overrides) in [
+            (10, json!({"stage": "staging", "stepSummary": "1/1", "phase": "Verifying", "stages": pending})),
+            (20, json!({"stage": "prod", "stepSummary": "1/1"})),
+            (60, json!({"stage": "prod", "stepSummary": "1/1", "phase": "Succeeded", "finishedAt": end})),
+            (900, json!({"phase": "RolledBack", "finishedAt": end})),
+        ] {
+            let before = ClusterScopeRolloutStatus::default();
+            metrics.record_status("r", &before, &status(&overrides), START + seconds * 1000);
+        }
+        let all = encode_metrics(&metrics);
+        for line in [
+            r#"wave_duration_seconds_count{rollout="r"} 2"#,
+            r#"last_member_seconds_sum{rollout="r"} 60.0"#,
+            r#"run_duration_seconds_count{rollout="r",outcome="RolledBack"} 1"#,
+        ] {
+            assert!(all.contains(line), "{line} not found in\n{all}");
+        }
+    }
+
+    #[test]
+    fn run_is_counted_when_a_queued_revision_hides_its_end() {
+        let metrics = RolloutMetrics::default();
+        let history = [RunHistoryEntry {
+            number: 1,
+            revision: Revision("7a".to_owned()),
+            generation: 1,
+            started_at: START,
+            finished_at: Some(START + 60_000),
+            outcome: Some(RunOutcome::Succeeded),
+            reason: String::new(),
+            expedited_by: None,
+        }];
+        for run in [1, 1, 2, 2] {
+            let status = status(&json!({"run": run}));
+            metrics.record_replaced_run("r", run, &history);
+            metrics.record_status("r", &status, &status, START);
+        }
+        assert!(encode_metrics(&metrics).contains(r#"seconds_sum{rollout="r",outcome="Succeeded"} 60.0"#));
     }
 
     #[test]

@@ -72,6 +72,7 @@ fn finished_run(name: &str, number: i64) -> Op {
         finished_at: Some(at),
         outcome: Some(RunOutcome::RolledBack),
         reason: String::new(),
+        expedited_by: None,
     });
     history::record_finished_runs(&before, &after).unwrap().unwrap()
 }

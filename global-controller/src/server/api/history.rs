@@ -66,6 +66,7 @@ mod tests {
             finished_at: Some(1_767_225_660_000),
             outcome: Some(RunOutcome::RolledBack),
             reason: "1 member failed, 0 allowed".to_owned(),
+            expedited_by: None,
         });
         state.header.quarantine.push(Revision("7a".to_owned()));
         assert_eq!(

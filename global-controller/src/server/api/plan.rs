@@ -166,19 +166,26 @@ async fn run_preflight(
     leader: &mut Option<String>,
 ) -> Result<Samples, String> {
     let (measurer, requests) = (&planner.measurer, preflight.requests());
-    match requests.first().map(|request| &request.target) {
-        None => return Ok(Samples::new()),
-        Some(_) if !is_local => return Err("the controller runs them only for a port-forward".to_owned()),
-        Some(QueryTarget::Source(source)) => {
-            authorize_source(&measurer.caches, source, scopes, user_client).await.map_err(|(_, reason)| reason)?;
+    if requests.is_empty() {
+        return Ok(Samples::new());
+    }
+    if !is_local {
+        return Err("the controller runs them only for a port-forward".to_owned());
+    }
+    let (mut sources, mut queries_members) = (BTreeSet::new(), false);
+    for request in &requests {
+        match &request.target {
+            QueryTarget::Source(source) => drop(sources.insert(source)),
+            QueryTarget::Member(_) => queries_members = true,
         }
-        Some(QueryTarget::Member(_)) => {
-            let current = measurer.store.leadership().borrow().leader.clone();
-            if current.as_ref() != Some(&planner.replica_id) {
-                *leader = current;
-                return Err("only the leader can query the agents, and this replica is not the leader".to_owned());
-            }
-        }
+    }
+    for source in sources {
+        authorize_source(&measurer.caches, source, scopes, user_client).await.map_err(|(_, reason)| reason)?;
+    }
+    let current = measurer.store.leadership().borrow().leader.clone();
+    if queries_members && current.as_ref() != Some(&planner.replica_id) {
+        *leader = current;
+        return Err("only the leader can query the agents, and this replica is not the leader".to_owned());
     }
     let run = async {
         let _permit = planner.preflight_permits.acquire().await;

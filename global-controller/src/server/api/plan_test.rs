@@ -134,3 +134,21 @@ async fn rule_46_back_test_of_a_restricted_source_requires_deploy_in_its_namespa
     }
     replica.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_46_restricted_source_of_a_later_stage_requires_a_login() {
+    let replica = TestReplica::with_records(Vec::new()).await;
+    let mut settings = Settings::default();
+    let gates = Arc::make_mut(&mut settings.gates);
+    gates.sources = vec!["central".to_owned(), "restricted".to_owned()];
+    gates.namespaces.insert("restricted".to_owned(), ["shop".to_owned()].into());
+    replica.set_settings(settings);
+    let stages = json!([
+        {"name": "staging", "targetClusters": ["m1"], "soak": 300},
+        {"name": "prod", "targetClusters": ["m2"], "soak": 300, "analysis": {"prometheus": {"source": "restricted"}}},
+    ]);
+    let body = json!({"rollout": set(rollout(), "spec.rolloutStrategy", json!({"stages": stages}))});
+    post_plan(&replica, LOCAL_CLIENT, &body).await.assert_contains(200, "requires a login");
+    post_plan(&replica, LOCAL_CLIENT, &set(body, "backTestSeconds", 60)).await.assert_contains(401, "requires a login");
+    replica.close().await;
+}

@@ -60,6 +60,9 @@ const PHASES = {
 };
 // The API reports a wait for approval as Holding, but it is a planned stop and not an error.
 const AWAITING_APPROVAL = { tone: "busy", icon: "◔", text: "Awaiting approval" };
+// The phase stays Succeeded when a failure in the rollback window is only reported.
+const DEGRADED = { tone: "bad", icon: "▲", text: "Succeeded, degraded" };
+const STAGE_STATES = { Succeeded: "done", Progressing: "current", Failed: "failed" };
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
 
 // A title for each value of status.waitingOn.reason (see `WaitingOn` in rollout-core).
@@ -72,6 +75,12 @@ const WAITING_TITLES = {
   NoPayload: "Nothing to roll out",
   TargetMissing: "Target cluster not found",
   NoMembersSelected: "No clusters selected",
+  StageEmpty: "Stage has no clusters",
+  DependencyNotReady: "Waiting for a dependency",
+  DependencyMissing: "Dependency not found",
+  DependencyFailed: "Dependency failed",
+  DependencyCycle: "Dependency cycle",
+  DegradedAfterSuccess: "Degraded after success",
   Conflicted: "Conflict with another rollout",
   Quarantined: "Revision quarantined",
   RollbackIncomplete: "Rollback incomplete",
@@ -240,7 +249,7 @@ function searchText(cluster) {
   const words = [cluster.name];
   for (const [key, value] of Object.entries(cluster.labels ?? {})) words.push(`${key}=${value}`);
   for (const workload of cluster.workloads ?? []) {
-    words.push(workload.rollout, workloadName(workload), workload.outcome, workload.message);
+    words.push(workload.rollout, workload.stage && `stage=${workload.stage}`, workloadName(workload), workload.outcome, workload.message);
     words.push(outcomeOf(workload).text, ...Object.values(workload.images ?? {}));
   }
   return words.filter(Boolean).join("\n").toLowerCase();
@@ -421,6 +430,8 @@ function newCard(name) {
   const segments = ["healthy", "updating", "not-started"].map((part) => element("span", part));
   bar.append(...segments);
   const counts = element("ul", "counts");
+  const stages = element("ol", "steps");
+  stages.setAttribute("aria-label", "Stages");
   const steps = element("ol", "steps");
   steps.setAttribute("aria-label", "Steps");
   const waiting = element("div", "waiting");
@@ -438,9 +449,9 @@ function newCard(name) {
   const runs = element("ol", "runs");
   history.append(element("summary", "", "History"), runs);
   history.addEventListener("toggle", () => history.open && loadHistory(name, runs));
-  root.append(group("div", "card-head", heading, phase), payload, bar, counts, steps, waiting, gate, buttons, history, group("p", "card-foot", times, detail, age));
+  root.append(group("div", "card-head", heading, phase), payload, bar, counts, stages, steps, waiting, gate, buttons, history, group("p", "card-foot", times, detail, age));
   root.dataset.rollout = name;
-  return { buttons, history, runs, root, phase, payload, bar, segments, counts, steps, waiting, countdown, ...parts, gate, times, detail, age };
+  return { buttons, history, runs, root, phase, payload, bar, segments, counts, stages, steps, waiting, countdown, ...parts, gate, times, detail, age };
 }
 
 // Loaded on demand, because the history of every rollout is too large for the event stream.
@@ -467,21 +478,24 @@ async function loadHistory(name, list) {
   }
 }
 
+const isDegraded = ({ waitingOn }) => waitingOn?.reason === "DegradedAfterSuccess";
+
 function fillCard(card, data) {
   const historyKey = `${data.run} ${data.phase}`;
   if (card.history.open && card.history.dataset.shown !== historyKey) loadHistory(data.name, card.runs);
   card.history.dataset.shown = historyKey;
   const counts = data.counts ?? {};
   const awaitsApproval = data.phase === "Holding" && data.waitingOn?.reason === "Approval";
-  const phase = awaitsApproval ? AWAITING_APPROVAL : PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
+  const phase = awaitsApproval ? AWAITING_APPROVAL : isDegraded(data) ? DEGRADED : PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
   setData(card.root, { phase: data.phase ?? "", healthy: counts.healthy ?? 0, total: counts.total ?? 0, step: data.step ?? 0 });
   card.detail.hidden = !data.run;
   card.detail.href = runLink(data.uid, data.run);
   setText(card.detail, `Run ${data.run}: timeline and analysis`);
   card.phase.className = `phase tone-${phase.tone}`;
   setText(card.phase, `${phase.icon} ${phase.text ?? sentenceCase(data.phase ?? "New")}${data.paused && data.phase !== "Paused" ? ", paused" : ""}`);
-  card.payload.replaceChildren(...payloadLines(data));
+  card.payload.replaceChildren(...payloadLines(data), ...releaseLines(data));
   fillBar(card, counts);
+  fillStages(card.stages, data);
   fillSteps(card.steps, data);
   fillButtons(card.buttons, data);
   const waiting = data.waitingOn;
@@ -505,6 +519,15 @@ function payloadLines(data) {
   const lines = [element("p", "muted", workloadName(data.workload) + revision)];
   for (const image of imageList(data.workload.images)) lines.push(element("p", "image", image));
   return lines;
+}
+
+function releaseLines({ queuedRevision, expeditedBy, rollback }) {
+  const lines = [
+    queuedRevision && `Revision ${shortRevision(queuedRevision)} is queued`,
+    expeditedBy && `Expedited by ${expeditedBy}`,
+    rollback?.windowEndsAt && `Rollback window of revision ${shortRevision(rollback.revision)} ends at ${withLocalTimes(rollback.windowEndsAt)}`,
+  ];
+  return lines.filter(Boolean).map((line) => element("p", "", line));
 }
 
 function fillBar(card, counts) {
@@ -532,7 +555,17 @@ function countItem(count, label, className = "") {
   return group("li", className, element("b", "", String(count)), ` ${label}`);
 }
 
-// `data.steps` holds the weight of each step, in percent.
+function fillStages(list, { stages = [] }) {
+  list.hidden = stages.length === 0;
+  list.replaceChildren(...stages.map(({ name, phase, healthy, total, failed }) => {
+    const item = element("li", "", `${name} · ${phase.toLowerCase()} · ${healthy} of ${total} healthy${failed ? `, ${failed} failed` : ""}`);
+    setData(item, { stage: name, state: STAGE_STATES[phase] ?? "next" });
+    if (phase === "Progressing") item.setAttribute("aria-current", "step");
+    return item;
+  }));
+}
+
+// `data.steps` holds the weight of each step of the current stage, in percent.
 function fillSteps(list, data) {
   const finished = data.phase === "Succeeded";
   const items = (data.steps ?? []).map((weight, index) => {
@@ -703,6 +736,7 @@ function workloadLine(workload, total) {
   const outcome = outcomeOf(workload);
   for (const image of imageList(workload.images)) line.append(element("span", "image", image));
   line.append(element("span", "muted", `${workloadName(workload)}${total > 1 ? `, ${outcome.text}` : ""}`));
+  if (workload.stage) line.append(element("span", "muted", `stage ${workload.stage}`));
   if (workload.rollout && total > 1) line.append(element("span", "muted", `by ${workload.rollout}`));
   return line;
 }
@@ -710,20 +744,33 @@ function workloadLine(workload, total) {
 // ---- Login and actions
 
 // `button` is the value sent to the API, `verb` is the RBAC verb required, and `when` selects the states that offer the action.
+// `text` is the description in the dialog, or a function that builds it from the rollout.
 const ACTIONS = [
-  { button: "Approve", verb: "approve", label: "Approve", text: "Approves the current step, so that the rollout continues.",
+  { button: "Approve", verb: "approve", label: "Approve", text: approvalText,
     when: ({ waitingOn }) => waitingOn?.reason === "Approval" },
   { button: "Pause", verb: "deploy", label: "Pause", text: "Pauses the rollout. No more clusters are updated, and the step timer stops until the rollout is resumed.",
     when: ({ paused, phase }) => !paused && !FINISHED.has(phase) },
   { button: "Continue", verb: "deploy", label: "Resume", text: "Resumes the paused rollout.", when: ({ paused }) => paused },
   { button: "Abort", verb: "abort", label: "Abort", needsReason: true, text: "Aborts the run. Every updated cluster is rolled back to its previous state.",
     when: ({ phase, run }) => run > 0 && !FINISHED.has(phase) && phase !== "RollingBack" },
+  { button: "Rollback", verb: "abort", label: "Roll back", needsReason: true, text: rollbackText, when: ({ rollback }) => Boolean(rollback) },
   { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: "Retries the failed update, even if the revision is quarantined.",
-    when: ({ phase, counts }) => phase === "RolledBack" || phase === "Failed" || phase === "Holding" || counts?.failed > 0 },
+    when: (data) => ["RolledBack", "Failed", "Holding"].includes(data.phase) || data.counts?.failed > 0 || isDegraded(data) },
   { button: "Resume", verb: "resume", label: "Resume recovered run", needsReason: true, text: "Resumes the run that was recovered after the controller's store was lost.",
     when: ({ waitingOn }) => waitingOn?.reason === "StoreRebuilt" },
 ];
 const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
+
+function approvalText({ stage, step }) {
+  if (!stage) return "Approves the current step, so that the rollout continues.";
+  return step === 0 ? `Approves stage ${stage}, so that its clusters are updated.` : `Approves step ${step} of stage ${stage}, so that the rollout continues.`;
+}
+
+function rollbackText({ rollback: { revision, previousRevision } }) {
+  const target = previousRevision ? `its previous state, and revision ${shortRevision(previousRevision)} is accepted again`
+    : "its state before this rollout, and objects that the rollout created are deleted";
+  return `Rolls back revision ${shortRevision(revision)} without steps or pauses, and quarantines it. Every cluster returns to ${target}. The spec is not changed.`;
+}
 
 const session = { user: null, permissions: new Map() }; // permissions: rollout name -> verbs, or "loading"
 
@@ -794,12 +841,15 @@ function actionButton({ name }, action) {
   return node;
 }
 
-// Opens the confirmation dialog. The action is bound to the run and step shown now, even if the rollout advances meanwhile.
+// Opens the confirmation dialog. The action is bound to the run, stage, step and revision shown now, even if the rollout advances meanwhile.
 function confirmAction(name, action) {
-  const { run = 0, step = 0 } = state.rollouts.get(name)?.data ?? {};
+  const data = state.rollouts.get(name)?.data ?? {};
+  if (action.when && !action.when(data)) return;
+  const { run = 0, stage = "", step = 0 } = data;
+  const revision = action.button === "Rollback" ? data.rollback.revision : undefined;
   const dialog = byId("action-dialog");
   setText(byId("action-title"), `${action.label}: ${name}`);
-  setText(byId("action-text"), action.text);
+  setText(byId("action-text"), typeof action.text === "function" ? action.text(data) : action.text);
   setText(byId("action-confirm"), action.label);
   setText(byId("action-note"), "");
   byId("action-reason").value = "";
@@ -809,7 +859,7 @@ function confirmAction(name, action) {
     event.preventDefault();
     if (!byId("action-reason").reportValidity()) return;
     byId("action-confirm").disabled = true;
-    const result = await postAction({ rollout: name, button: action.button, run, step, reason: byId("action-reason").value }, action.revision);
+    const result = await postAction({ rollout: name, button: action.button, run, stage, step, revision, reason: byId("action-reason").value }, action.revision);
     byId("action-confirm").disabled = false;
     if (result.ok) dialog.close();
     else setText(byId("action-note"), result.message);

@@ -6,7 +6,7 @@ import {
   absoluteTime, byId, duration, element, group, plural, relativeTime, sentenceCase, setNote, setText, shortRevision, timeElement,
 } from "./common.js";
 
-// Poll interval while the run is in progress.
+// Poll interval while the run is in progress or in its rollback window.
 const POLL_MILLIS = 5_000;
 
 const PHASES = {
@@ -21,7 +21,7 @@ const PHASES = {
 const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Approval: PHASES.AwaitingApproval };
 const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
-const USER_EVENTS = new Set(["Approved", "Aborted", "Retried", "Paused", "Resumed", "HubAccepted"]);
+const USER_EVENTS = new Set(["Approved", "Aborted", "Expedited", "Retried", "Paused", "Resumed", "HubAccepted"]);
 
 let timer = null;
 // The URL fragment and the response that the page currently shows.
@@ -58,7 +58,7 @@ export async function showRun() {
     keepPolling = response.status !== 404;
     if (!response.ok) throw new Error(response.status === 401 ? "login required" : await response.text());
     const details = await response.json();
-    keepPolling = !details.finishedAt;
+    keepPolling = !details.finishedAt || isInRollbackWindow(details);
     byId("run-details").hidden = false;
     const json = JSON.stringify(details);
     if (rendered.json !== json) {
@@ -73,6 +73,11 @@ export async function showRun() {
   if (keepPolling) timer = setTimeout(showRun, POLL_MILLIS);
 }
 
+function isInRollbackWindow({ outcome, decisions }) {
+  const last = decisions.flatMap(({ events }) => events).findLast(({ reason }) => reason.startsWith("RollbackWindow"));
+  return outcome === "Succeeded" && last?.reason === "RollbackWindowStarted";
+}
+
 function draw(details) {
   const started = Date.parse(details.startedAt);
   const finished = details.finishedAt ? Date.parse(details.finishedAt) : null;
@@ -84,17 +89,25 @@ function draw(details) {
   byId("run").dataset.outcome = outcome;
   const took = finished ? `, took ${duration(finished - started)}` : "";
   const clusters = details.members ? `, ${plural(details.members, "cluster")}` : "";
-  byId("run-summary").replaceChildren(`Revision ${shortRevision(details.revision)}${clusters}, started `, relativeTime(started), took);
+  const expedited = details.expeditedBy ? `, expedited by ${details.expeditedBy}` : "";
+  byId("run-summary").replaceChildren(`Revision ${shortRevision(details.revision)}${clusters}, started `, relativeTime(started), took, expedited);
   setText(byId("run-reason"), details.reason ?? "");
   byId("run-payload").replaceChildren(...(details.payload ?? []).map((line) => element("p", "image", line)));
   setText(byId("run-trace"), details.traceId ? `Trace ${details.traceId}` : "");
   setText(byId("run-gaps"), describeGaps(details));
-  const span = [started, end];
-  drawTimeline(details.decisions, span);
+  drawTimeline(details.decisions, [started, end]);
+  // Measurements continue after the run during a rollback window.
+  const span = [started, Math.max(end, details.rounds.at(-1)?.at ?? 0)];
   const stepStarts = details.decisions.filter(({ events }) => events.some(({ reason }) => reason === "StepStarted"));
-  const steps = stepStarts.map(({ at, step }) => ({ at, label: `step ${step}` }));
+  const steps = stepStarts.map(({ at, stage, step }) => ({ at, label: stepLabel(stage, step) }));
   byId("run-charts-note").hidden = drawCharts(byId("run-charts"), details.rounds, steps, span) > 0;
   drawEvents(details.decisions, started);
+}
+
+// Step 0 is the approval before a stage.
+function stepLabel(stage, step) {
+  if (!stage) return `step ${step}`;
+  return step === 0 ? stage : `${stage}, step ${step}`;
 }
 
 // Explains which parts of the history are missing from a response. Returns an empty string if none are.
@@ -105,15 +118,15 @@ export function describeGaps({ missingFiles, deletedUntil, deletionReason }) {
   return parts.join(" ");
 }
 
-// Merges consecutive decisions with the same step, phase and hold reason. Decisions after the end of the run, such as
+// Merges consecutive decisions with the same stage, step, phase and hold reason. Decisions after the end of the run, such as
 // catch-ups and drift corrections, are ignored.
 function timelineSegments(decisions, [started, end]) {
   const segments = [];
-  for (const { at, step, phase, holdReason } of decisions.filter(({ at }) => at <= end)) {
+  for (const { at, stage, step, phase, holdReason } of decisions.filter(({ at }) => at <= end)) {
     const last = segments.at(-1);
-    if (last?.step === step && last.phase === phase && (last.holdReason === holdReason || phase === "RollingBack")) continue;
+    if (last?.step === step && last.stage === stage && last.phase === phase && (last.holdReason === holdReason || phase === "RollingBack")) continue;
     if (last) last.to = at;
-    segments.push({ from: Math.max(at, started), to: end, step, phase, holdReason });
+    segments.push({ from: Math.max(at, started), to: end, stage, step, phase, holdReason });
   }
   return segments.filter(({ phase }) => PHASES[phase]);
 }
@@ -126,9 +139,9 @@ function segmentStyle(phase, holdReason) {
 function drawTimeline(decisions, span) {
   const total = Math.max(1, span[1] - span[0]);
   const segments = timelineSegments(decisions, span);
-  byId("run-timeline").replaceChildren(...segments.map(({ from, to, step, phase, holdReason }) => {
+  byId("run-timeline").replaceChildren(...segments.map(({ from, to, stage, step, phase, holdReason }) => {
     const { tone, text } = segmentStyle(phase, holdReason);
-    const label = `step ${step}: ${text}`;
+    const label = `${stepLabel(stage, step)}: ${text}`;
     const item = group("li", `tone-${tone}`, element("span", "", label), element("small", "", duration(to - from)));
     item.title = `${label}, ${absoluteTime(from)} to ${absoluteTime(to)}`;
     // Proportional to the duration, with a minimum that keeps short segments visible.

@@ -44,7 +44,7 @@ impl DashboardView {
         let rollouts = names.iter().filter_map(|name| Some((name.clone(), all_views.rollouts.get(name)?.clone())));
         let clusters = all_views.clusters.iter().filter_map(|(name, view)| Some((view.filtered(names)?, name)));
         let clusters = clusters.map(|(view, name)| (name.clone(), view));
-        Views { clusters: clusters.collect(), rollouts: rollouts.collect(), leader: None }
+        Views { clusters: clusters.collect(), rollouts: rollouts.collect(), ..Views::default() }
     }
 
     fn diff_views(&self, previous: &Views, views: &Views) -> Vec<Update> {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crds::{
-    AgentInfo, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision, RolloutAssignmentSpec,
-    WaitingOnStatus, WorkloadKind, WorkloadObservation, WorkloadPayload,
+    AgentInfo, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision, RollbackStatus,
+    RolloutAssignmentSpec, StageStatus, WaitingOnStatus, WorkloadKind, WorkloadObservation, WorkloadPayload,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-use rollout_core::{MemberInfo, Reachability, Summary};
+use rollout_core::{MemberInfo, Reachability, Run, Summary};
 use serde::Serialize;
 
 use crate::cache::hub::HubRollout;
@@ -27,9 +27,12 @@ pub(crate) struct RolloutView {
     pub phase: Option<Phase>,
     pub paused: bool,
     pub run: i64,
-    /// Current step, starting at 1.
+    /// Name of the current stage. Empty for a rollout without stages.
+    pub stage: String,
+    pub stages: Vec<StageStatus>,
+    /// Current step, starting at 1. It is 0 while the stage waits for its `approvalBefore`.
     pub step: i32,
-    /// Weight of each step in percent, including any implicit final step.
+    /// Weight of each step of the current stage in percent, including any implicit final step.
     pub steps: Vec<i32>,
     pub weight: i32,
     pub counts: Counts,
@@ -39,6 +42,9 @@ pub(crate) struct RolloutView {
     pub objects: Vec<String>,
     pub revision: Option<Revision>,
     pub accepted_revision: Option<Revision>,
+    pub queued_revision: Option<Revision>,
+    pub expedited_by: Option<String>,
+    pub rollback: Option<RollbackStatus>,
     pub waiting_on: Option<WaitingOnStatus>,
     pub gate: Option<GateStatus>,
     pub started_at: Option<Time>,
@@ -48,15 +54,20 @@ pub(crate) struct RolloutView {
 }
 
 impl RolloutView {
-    /// Builds the view of a rollout. Without a valid spec, only the objects and the status fields are filled in.
-    pub fn of(object: &HubRollout, Summary { status, .. }: Summary) -> Self {
+    /// Builds the view of a rollout from its spec, latest run and status. Without a valid spec, the payload is only a
+    /// list of objects.
+    pub fn of(object: &HubRollout, run: Option<&Run>, Summary { status, .. }: Summary) -> Self {
         let rollout = object.desired().rollout();
-        let mut steps: Vec<i32> =
-            rollout.iter().flat_map(|rollout| &rollout.steps).map(|step| step.weight.percent().into()).collect();
-        if steps.last().is_some_and(|weight| *weight < 100) {
+        let run = run.filter(|run| status.revision.as_ref() == Some(&run.revision));
+        let explicit = run.map(|run| &run.strategy.steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
+        let weights = explicit.into_iter().flatten().map(|step| i32::from(step.weight.percent()));
+        let mut steps: Vec<i32> = weights.filter(|weight| *weight > 0).collect();
+        if explicit.is_some() && steps.last() != Some(&100) {
             steps.push(100);
         }
-        let payload = rollout.and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
+        // The spec's payload is not the one that the status describes while it is queued.
+        let running = run.filter(|_| status.queued_revision.is_some()).map(|run| &run.payload);
+        let payload = running.or_else(|| Some(&rollout?.payload.as_ref()?.content));
         let workload = payload.and_then(Payload::workload).cloned();
         let objects = match payload.and_then(Payload::fields) {
             Some(fields) => vec![format!("{}: {fields}", fields.object)],
@@ -69,6 +80,8 @@ impl RolloutView {
             phase: status.phase,
             paused: rollout.is_some_and(|rollout| rollout.paused),
             run: status.run,
+            stage: status.stage,
+            stages: status.stages,
             step: status.step,
             steps,
             weight: status.weight,
@@ -77,6 +90,9 @@ impl RolloutView {
             objects,
             revision: status.revision,
             accepted_revision: status.accepted_revision,
+            queued_revision: status.queued_revision,
+            expedited_by: status.expedited_by,
+            rollback: status.rollback,
             waiting_on: status.waiting_on,
             gate: status.gate,
             started_at: status.started_at,
@@ -116,6 +132,9 @@ pub(crate) struct ClusterView {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct WorkloadView {
     pub rollout: String,
+    /// The member's stage in the rollout. Omitted for a rollout without stages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
     #[serde(flatten)]
     pub subject: Subject,
     /// The container images, as last reported. Null if never reported.
@@ -164,13 +183,20 @@ impl Subject {
 }
 
 impl ClusterView {
-    pub fn of(name: &str, member_info: &MemberInfo, mirror: &Mirror) -> Self {
+    /// Builds the view of a member. `stage_in` returns the member's stage in the rollout with the given name.
+    pub fn of(
+        name: &str,
+        member_info: &MemberInfo,
+        mirror: &Mirror,
+        stage_in: impl Fn(&str) -> Option<String>,
+    ) -> Self {
         let workloads = mirror.assignments_of(name).map(|(rollout, assignment)| {
             let latest_report =
                 mirror.report(name, rollout).filter(|entry| entry.rollout_uid == assignment.spec.rollout.uid);
             let current_report = latest_report.filter(|entry| entry.status.fence == assignment.spec.fence);
             WorkloadView {
                 rollout: rollout.clone(),
+                stage: stage_in(rollout),
                 subject: Subject::of(&assignment.spec, latest_report.and_then(|entry| entry.status.workload.as_ref())),
                 images: latest_report.and_then(|entry| Some(entry.status.workload.as_ref()?.images.clone())),
                 outcome: current_report.map(|entry| entry.status.outcome),

@@ -19,6 +19,7 @@ fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
         finished_at: Some(2),
         outcome: Some(RunOutcome::Succeeded),
         reason: String::new(),
+        expedited_by: None,
     }));
     state
 }
@@ -108,7 +109,8 @@ async fn failed_round_is_retained_long_term_and_survives_downsampling() {
     let mut long_term = 0;
     for at in started..started + 400 {
         let metric = MetricRound { failed: u32::from(at == started + 2), ..MetricRound::default() };
-        let round = MeasurementRound { at, step: 1, metrics: [("errors".to_owned(), metric)].into() };
+        let round =
+            MeasurementRound { at, stage: String::new(), step: 1, metrics: [("errors".to_owned(), metric)].into() };
         let operations = record_round("u", &round, &[sample(0, at)].into_iter().collect(), &[sample(0, at)]).unwrap();
         long_term += operations.len() - 1;
         replica.write(operations).await;
@@ -170,7 +172,12 @@ async fn many_rounds_are_downsampled_evenly_and_last_round_keeps_member_values()
     let metric = MetricRound { members: [("m1".to_owned(), 0.5)].into(), ..MetricRound::default() };
     let mut operations = Vec::new();
     for at in started..started + 400 {
-        let round = MeasurementRound { at, step: 1, metrics: [("errors".to_owned(), metric.clone())].into() };
+        let round = MeasurementRound {
+            at,
+            stage: String::new(),
+            step: 1,
+            metrics: [("errors".to_owned(), metric.clone())].into(),
+        };
         operations.extend(record_round("u", &round, &Samples::new(), &[sample(0, at)]).unwrap());
     }
     for batch in operations.chunks(100) {
@@ -181,5 +188,32 @@ async fn many_rounds_are_downsampled_evenly_and_last_round_keeps_member_values()
     assert_eq!(times, (1..400).step_by(2).collect::<Vec<Millis>>());
     assert!(rounds[0].metrics["errors"].members.is_empty());
     assert_eq!(rounds[199].metrics["errors"], metric);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_57_run_that_is_rolled_back_after_success_is_listed_once() {
+    let replica = TestReplica::open().await;
+    let rolled_back = Some(RunOutcome::RolledBack);
+    for (uid, outcomes) in [("reopened", vec![None, rolled_back]), ("direct", vec![rolled_back])] {
+        finish_runs(&replica, uid, uid, (0, 1)).await;
+        finish_runs(&replica, uid, uid, (1, 2)).await;
+        let mut state = state_after_runs(uid, uid, 2);
+        for outcome in outcomes {
+            let before = state.clone();
+            state.header.decisions += 1;
+            state.history.runs[0].outcome = outcome;
+            replica.write(vec![record_finished_runs(&before, &state).unwrap().unwrap()]).await;
+        }
+        let (mut listed, mut next) = (Vec::new(), Some(String::new()));
+        while let Some(cursor) = next {
+            let page = list_runs(&replica.store, |name| name == uid, Some(&cursor), 1).await.unwrap();
+            listed.extend(page.runs.iter().map(|record| (record.run.run, record.run.outcome)));
+            next = page.next;
+        }
+        assert_eq!(listed, [(1, rolled_back), (2, Some(RunOutcome::Succeeded))]);
+        let details = run_details(&replica.caches.mirror, &replica.store, uid, 1).await.unwrap().unwrap();
+        assert_eq!(details.record.run.outcome, rolled_back);
+    }
     replica.close().await;
 }

@@ -43,7 +43,7 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
 
 /// Converts a run to its API type.
 pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
-    let RunHistoryEntry { number, revision, generation, started_at, finished_at, outcome, reason } = run;
+    let RunHistoryEntry { number, revision, generation, started_at, finished_at, outcome, reason, expedited_by } = run;
     crds::RunSummary {
         run: *number,
         revision: revision.clone(),
@@ -52,11 +52,14 @@ pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
         finished_at: finished_at.map(time_from_millis),
         outcome: *outcome,
         reason: reason.clone(),
+        expedited_by: expedited_by.clone(),
     }
 }
 
 /// Lists finished runs, newest first, for the rollout names that `include` accepts. The `next` cursor never names an
 /// excluded rollout.
+///
+/// A cursor is a position, followed by `~UID.RUN` for each tombstone whose record is on a later page.
 pub(crate) async fn list_runs(
     store: &Store,
     include: impl Fn(&str) -> bool,
@@ -64,25 +67,38 @@ pub(crate) async fn list_runs(
     limit: usize,
 ) -> Result<RunList, ReadError> {
     let mut list = RunList::default();
+    let mut cursor = before.unwrap_or_default().split('~');
+    let before = cursor.next();
+    let mut tombstones: BTreeSet<String> = cursor.map(str::to_owned).collect();
     let mut pager =
         JournalPager { before: before.and_then(parse_cursor), ..JournalPager::new(store, RUNS_PARTITION, PAGE_SIZE) };
-    for _ in 0..MAX_SCANNED / PAGE_SIZE {
+    'pages: for _ in 0..MAX_SCANNED / PAGE_SIZE {
         let Some(page) = pager.next().await? else { break };
         list.gaps = history_gaps(&page);
         for record in &page.records {
             if list.runs.len() >= limit {
-                return Ok(list);
+                break 'pages;
             }
             let included = include(record.name.split('_').next().unwrap_or_default());
             if included {
                 // Within one decision, the later run comes first.
-                list.runs.extend(decode::<Vec<RunRecord>>(&record.name, &record.value).into_iter().flatten().rev());
+                for entry in decode::<Vec<RunRecord>>(&record.name, &record.value).into_iter().flatten().rev() {
+                    let id = format!("{}.{}", entry.uid, entry.run.run);
+                    if entry.run.outcome.is_none() {
+                        tombstones.insert(id);
+                    } else if !tombstones.remove(&id) {
+                        list.runs.push(entry);
+                    }
+                }
             }
             advance_cursor(&mut list.next, record.at_millis, included.then_some(&record.name));
         }
         if !page.more {
             list.next = None;
         }
+    }
+    if let Some(next) = &mut list.next {
+        next.extend(tombstones.iter().flat_map(|id| ["~", id.as_str()]));
     }
     Ok(list)
 }
@@ -158,11 +174,14 @@ pub(crate) async fn run_details(
     Ok(Some(RunDetails { record, trace_id, decisions, rounds: read_rounds(store, uid, number).await?, gaps }))
 }
 
-/// Finds the journal record of a run.
+/// Finds the latest journal record of a run.
 ///
-/// A run is finished by one of its own decisions or by a decision of the next run. The search starts at the last of
-/// those, which skips all later runs of other rollouts.
+/// The newest records are searched first, because a rollback can replace a record much later. For a run that is older
+/// than those, the search starts at the last decision of the next run or of the run itself, one of which finished it.
 async fn find_run(store: &Store, uid: &str, number: i64) -> Result<Option<RunRecord>, ReadError> {
+    if let Some(found) = find_run_before(store, uid, number, None).await? {
+        return Ok(Some(found));
+    }
     for run in [number.saturating_add(1), number] {
         let partition = decisions_partition(uid, run);
         let page = store.journal(JournalPartition { retention: Retention::Long, name: &partition }, None, 1).await?;
@@ -171,7 +190,7 @@ async fn find_run(store: &Store, uid: &str, number: i64) -> Result<Option<RunRec
             return Ok(Some(found));
         }
     }
-    find_run_before(store, uid, number, None).await
+    Ok(None)
 }
 
 async fn find_run_before(
@@ -185,7 +204,7 @@ async fn find_run_before(
         let Some(page) = pager.next().await? else { break };
         for record in page.records.iter().filter(|record| record.name.split('_').nth(1) == Some(uid)) {
             let runs = decode::<Vec<RunRecord>>(&record.name, &record.value).into_iter().flatten();
-            if let Some(found) = runs.into_iter().find(|candidate| candidate.run.run == number) {
+            if let Some(found) = runs.into_iter().rfind(|candidate| candidate.run.run == number) {
                 return Ok(Some(found));
             }
         }
