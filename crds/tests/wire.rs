@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use crds::{
     AgentInfo, AssignmentEvent, ClusterScopeRollout, Fence, IntOrPercent, MemberQueryResponse, OnDrift, Phase, Report,
-    ReportOutcome, Reports, RolloutAssignment, RolloutAssignmentStatus, WorkloadKind, images_hash, millis_from_time,
-    time_from_millis,
+    ReportOutcome, Reports, RolloutAssignment, RolloutAssignmentStatus, Seconds, WorkloadKind, images_hash,
+    millis_from_time, time_from_millis,
 };
 
 const MINIMAL_ROLLOUT: &str = r#"
@@ -31,9 +31,9 @@ fn minimal_rollout_parses_with_defaults() {
     let spec = crds::yaml::from_str::<ClusterScopeRollout>(MINIMAL_ROLLOUT).unwrap().spec;
     assert_eq!(spec.target_clusters, ["prod-us-east", "prod-us-west"]);
     assert_eq!((spec.workload, spec.cluster_selector, spec.paused), (None, None, false));
-    let steps: Vec<(i32, Option<i64>)> =
-        spec.rollout_strategy.canary.steps.iter().map(|step| (step.set_weight, step.pause)).collect();
-    assert_eq!(steps, [(10, Some(300)), (50, None)]);
+    let steps: Vec<(i32, Option<Seconds>)> =
+        spec.rollout_strategy.canary.unwrap().steps.iter().map(|step| (step.set_weight, step.pause)).collect();
+    assert_eq!(steps, [(10, Some(Seconds(300))), (50, None)]);
     assert_eq!(spec.rollout_strategy.max_concurrency, IntOrPercent::Percent(10));
     assert_eq!(spec.rollout_strategy.progress_deadline_seconds, 600);
 }

@@ -58,6 +58,9 @@ pub(super) fn interval_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 /// `minimum` and `maximum` apply only to integers, so a CEL rule checks the range of a string.
+///
+/// The API server estimates the cost of `type(self) == int` as if it compared a 3 MiB string, and then rejects the CRD.
+/// `in` has a constant cost.
 fn bounded_schema(min: i64, max: i64) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,
@@ -65,7 +68,7 @@ fn bounded_schema(min: i64, max: i64) -> Schema {
         "maximum": max,
         "pattern": "^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$",
         "x-kubernetes-validations": [{
-            "rule": format!("type(self) == int || (duration(self) >= duration('{min}s') && duration(self) <= duration('{max}s'))"),
+            "rule": format!("type(self) in [int] || (duration(self) >= duration('{min}s') && duration(self) <= duration('{max}s'))"),
             "message": format!("must be {min}s to {}h, as a number of seconds or a string such as 90s, 15m or 1h30m", max / 3600),
         }],
     })

@@ -46,13 +46,17 @@ spec:
   rolloutStrategy: {canary: {steps: [{setWeight: 10, pause: 5}, {setWeight: 50}]}}
 "#;
 
-/// Invalid variants: case name, original text, replacement, and substrings expected in the rejection.
-const INVALID_CASES: &[(&str, &str, &str, &[&str])] = &[
+/// An invalid variant: case name, original text, replacement, and substrings expected in the rejection.
+type InvalidCase = (&'static str, &'static str, &'static str, &'static [&'static str]);
+
+const INVALID_CASES: &[InvalidCase] = &[
     ("weight 0", "setWeight: 10", "setWeight: 0", &["steps[0].setWeight", "greater than or equal to 1"]),
     ("weight 101", "setWeight: 50", "setWeight: 101", &["steps[1].setWeight", "less than or equal to 100"]),
     ("a fractional weight", "setWeight: 50", "setWeight: 50.5", &["steps[1].setWeight", "integer"]),
     ("decreasing weights", "setWeight: 50", "setWeight: 5", &["canary.steps", "must not decrease"]),
     ("a negative pause", "pause: 5", "pause: -1", &["steps[0].pause", "greater than or equal to 0"]),
+    ("no strategy", "canary: {steps: [{setWeight: 10, pause: 5}, {setWeight: 50}]}", "", &["one of canary and stages"]),
+    ("no stages", "canary: {steps: [{setWeight: 10, pause: 5}, {setWeight: 50}]}", "stages: []", &["at least 1 item"]),
     ("no steps", "[{setWeight: 10, pause: 5}, {setWeight: 50}]", "[]", &["canary.steps", "at least 1 item"]),
     ("missing steps", "steps: [{setWeight: 10, pause: 5}, {setWeight: 50}]", "", &["canary.steps", "Required"]),
     ("an empty image", "\"registry.example.com/checkout:v2\"", "\"\"", &["workload.images.app", "at least 1 char"]),
@@ -94,13 +98,57 @@ const INVALID_CASES: &[(&str, &str, &str, &[&str])] = &[
     ("a deadline of 0", "rolloutStrategy: {", "rolloutStrategy: {progressDeadlineSeconds: 0, ", &["progressDeadline"]),
 ];
 
+/// A valid rollout with stages, a dependency and every kind of duration.
+const VALID_STAGES: &str = r"
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata: {name: good-stages}
+spec:
+  targetClusters: [east, west]
+  dependsOn: [{name: database}]
+  rollback: {window: 720h}
+  rolloutStrategy:
+    stages:
+    - {name: staging, targetClusters: [east], soak: 1h30m, analysis: {interval: 5s, maxPause: 24h}}
+    - name: prod
+      clusterSelector: {matchLabels: {env: prod}}
+      approvalBefore: Required
+      maxFailures: 0
+      steps: [{setWeight: 10, pause: 15m}, {setWeight: 50}]
+      analysis: {interval: 60}
+";
+
+const INVALID_STAGE_CASES: &[InvalidCase] = &[
+    ("a pause in days", "15m", "7d", &["stages[1].steps[0].pause", "such as 90s"]),
+    ("a pause without a unit", "15m", "'15'", &["steps[0].pause", "such as 90s"]),
+    ("an empty pause", "15m", "''", &["steps[0].pause", "such as 90s"]),
+    ("a fractional soak", "1h30m", "1.5h", &["stages[0].soak", "should match"]),
+    ("a long window", "720h", "720h1s", &["rollback.window", "must be 0s to 720h"]),
+    ("a long maxPause", "24h", "2592001", &["analysis.maxPause", "less than or equal to"]),
+    ("a short interval", "5s", "4s", &["analysis.interval", "must be 5s to 1h"]),
+    ("canary and stages", "stages:", "canary: {steps: [{setWeight: 1}]}\n    stages:", &["one of canary and stages"]),
+    ("a duplicate stage", "name: prod", "name: staging", &["rolloutStrategy.stages", "must be unique"]),
+    ("a reserved name", "name: prod", "name: unmatched", &["stages[1].name", "reserved"]),
+    ("a stage without clusters", "[east]", "[]", &["stages[0].clusterSelector", "requires targetClusters"]),
+    ("decreasing weights", "setWeight: 50", "setWeight: 5", &["stages[1].steps", "must not decrease"]),
+    ("analysis without a soak", "soak: 1h30m, ", "", &["stages[0].soak", "requires a soak"]),
+    ("analysis with a zero pause", "15m", "0m", &["stages[1].soak", "requires a soak"]),
+    ("a dependency on itself", "database", "bad-stages", &["spec.dependsOn", "cannot depend on itself"]),
+    ("a duplicate dependency", "{name: database}", "{name: a}, {name: a}", &["dependsOn[1]", "Duplicate value"]),
+];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_rollouts_are_rejected_with_field_path() {
     let hub = shared_hub().await;
-    assert_accepted(&hub.kubectl().apply(VALID_ROLLOUT).await.unwrap());
-    for (case, good, bad, expected) in INVALID_CASES {
-        assert!(VALID_ROLLOUT.contains(good), "the valid rollout does not contain \"{good}\"");
-        let invalid = VALID_ROLLOUT.replace(good, bad).replace("name: good", "name: bad");
+    check_variants(&hub, VALID_ROLLOUT, INVALID_CASES).await;
+    check_variants(&hub, VALID_STAGES, INVALID_STAGE_CASES).await;
+}
+
+async fn check_variants(hub: &ControlPlane, valid: &str, cases: &[InvalidCase]) {
+    assert_accepted(&hub.kubectl().apply(valid).await.unwrap());
+    for (case, good, bad, expected) in cases {
+        assert!(valid.contains(good), "the valid rollout does not contain \"{good}\"");
+        let invalid = valid.replace(good, bad).replace("name: good", "name: bad");
         let output = hub.kubectl().apply(&invalid).await.unwrap();
         assert_rejected(case, &output, expected);
     }

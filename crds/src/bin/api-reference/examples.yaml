@@ -14,7 +14,7 @@ spec:
     canary:
       steps:
       - setWeight: 33
-        pause: 300
+        pause: 5m
       - setWeight: 100
 ---
 apiVersion: rollout.example.com/v1alpha1
