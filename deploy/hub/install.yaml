@@ -1033,7 +1033,7 @@ spec:
     messageExpression: variables.denial + 'all namespaces and kinds, because the rollout has more than 16 scopes'
     reason: Forbidden
   variables:
-  - expression: '{''Approve'': ''approve'', ''Abort'': ''abort'', ''Retry'': ''retry'', ''Resume'': ''resume'', ''AcceptHub'': ''accept-hub''} [object.spec.action]'
+  - expression: '{''Approve'': ''approve'', ''Abort'': ''abort'', ''Rollback'': ''abort'', ''Expedite'': ''expedite'', ''Retry'': ''retry'', ''Resume'': ''resume'', ''AcceptHub'': ''accept-hub''}[object.spec.action]'
     name: verb
   - expression: object.spec.action == 'AcceptHub'
     name: isAcceptHub
@@ -1128,8 +1128,8 @@ spec:
   matchConditions:
   - expression: '!(has(request.userInfo.groups) && ''system:serviceaccounts:kube-system'' in request.userInfo.groups)'
     name: requested-by-user
-  - expression: oldObject.spec.rolloutStrategy.canary.steps.exists(item, has(item.approval))
-    name: has-approval-step
+  - expression: 'has(oldObject.spec.rolloutStrategy.stages) ? oldObject.spec.rolloutStrategy.stages.exists(stage, has(stage.approvalBefore) || (has(stage.steps) && stage.steps.exists(step, has(step.approval)))) : oldObject.spec.rolloutStrategy.canary.steps.exists(step, has(step.approval))'
+    name: has-approval
   matchConstraints:
     resourceRules:
     - apiGroups:
@@ -1195,11 +1195,29 @@ spec:
     messageExpression: variables.denial + 'all namespaces and kinds, because the rollout has more than 16 scopes'
     reason: Forbidden
   variables:
-  - expression: oldObject.spec.rolloutStrategy.canary.steps.filter(step, has(step.approval))
-    name: before
-  - expression: object.spec.rolloutStrategy.canary.steps.filter(step, has(step.approval))
-    name: after
-  - expression: variables.before.all(step, variables.after.filter(other, other.setWeight == step.setWeight).size() >= variables.before.filter(other, other.setWeight == step.setWeight).size())
+  - expression: 'has(object.spec.rolloutStrategy.stages) ? dyn(object.spec.rolloutStrategy.stages) : dyn([object.spec.rolloutStrategy.canary])'
+    name: newStages
+  - expression: 'variables.newStages.map(stage, has(stage.name) ? stage.name : '''')'
+    name: newNames
+  - expression: 'variables.newStages.map(stage, [dyn(has(stage.targetClusters) ? stage.targetClusters : []), dyn(has(stage.clusterSelector) ? stage.clusterSelector : {})])'
+    name: newMembers
+  - expression: variables.newStages.map(stage, has(stage.optional) && stage.optional)
+    name: newOptional
+  - expression: 'variables.newStages.map(stage, (has(stage.approvalBefore) ? [0] : []) + (has(stage.steps) ? stage.steps : []).map(step, has(step.approval), int(step.setWeight)))'
+    name: newApprovals
+  - expression: 'has(oldObject.spec.rolloutStrategy.stages) ? dyn(oldObject.spec.rolloutStrategy.stages) : dyn([oldObject.spec.rolloutStrategy.canary])'
+    name: oldStages
+  - expression: 'variables.oldStages.map(stage, has(stage.name) ? stage.name : '''')'
+    name: oldNames
+  - expression: 'variables.oldStages.map(stage, [dyn(has(stage.targetClusters) ? stage.targetClusters : []), dyn(has(stage.clusterSelector) ? stage.clusterSelector : {})])'
+    name: oldMembers
+  - expression: variables.oldStages.map(stage, has(stage.optional) && stage.optional)
+    name: oldOptional
+  - expression: 'variables.oldStages.map(stage, (has(stage.approvalBefore) ? [0] : []) + (has(stage.steps) ? stage.steps : []).map(step, has(step.approval), int(step.setWeight)))'
+    name: oldApprovals
+  - expression: variables.oldNames.map(name, variables.oldNames.indexOf(string(name)))
+    name: stageIndexes
+  - expression: variables.stageIndexes.all(i, variables.oldApprovals[i].all(weight, variables.newApprovals[i].filter(other, other == weight).size() >= variables.oldApprovals[i].filter(other, other == weight).size()))
     name: stepsPreserved
   - expression: has(object.spec.targetClusters) == has(oldObject.spec.targetClusters) && (!has(object.spec.targetClusters) || object.spec.targetClusters == oldObject.spec.targetClusters) && has(object.spec.clusterSelector) == has(oldObject.spec.clusterSelector) && (!has(object.spec.clusterSelector) || object.spec.clusterSelector == oldObject.spec.clusterSelector)
     name: targetsUnchanged
@@ -1219,7 +1237,7 @@ spec:
     name: scopes
   - expression: variables.oldScopes.all(scope, scope == 'namespaces/*' || scope in variables.newScopes)
     name: scopesPreserved
-  - expression: 'request.operation == ''DELETE'' ? ''delete'' : !variables.stepsPreserved ? ''remove an approval step of'' : !variables.targetsUnchanged ? ''change the target clusters of'' : !variables.orderUnchanged ? ''change the cluster order of'' : !variables.noOwnerAdded ? ''add an owner to'' : !variables.scopesPreserved ? ''remove a namespace or kind from'' : '''''
+  - expression: 'request.operation == ''DELETE'' ? ''delete'' : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? ''switch between canary and stages in'' : variables.newNames != variables.oldNames ? ''add, remove, rename or reorder the stages of'' : !variables.stepsPreserved ? ''remove an approval of'' : variables.newMembers != variables.oldMembers ? ''change the clusters of a stage of'' : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? ''make a stage optional in'' : !variables.targetsUnchanged ? ''change the target clusters of'' : !variables.orderUnchanged ? ''change the cluster order of'' : !variables.noOwnerAdded ? ''add an owner to'' : !variables.scopesPreserved ? ''remove a namespace or kind from'' : '''''
     name: change
   - expression: variables.change == ''
     name: approvalsPreserved
@@ -1257,7 +1275,7 @@ spec:
     name: remaining15
   - expression: variables.remaining15.filter(item, item != variables.remaining15[0])
     name: remaining16
-  - expression: '''user "'' + request.userInfo.username + ''" may not '' + variables.change + '' rollout "'' + oldObject.metadata.name + ''", which has steps with "approval: Required"'' + '': requires verb '' + ''approve'' + '' in group rollout.example.com on '''
+  - expression: '''user "'' + request.userInfo.username + ''" may not '' + variables.change + '' rollout "'' + oldObject.metadata.name + ''", which has approvals'' + '': requires verb '' + ''approve'' + '' in group rollout.example.com on '''
     name: denial
   - expression: authorizer.group('rollout.example.com').resource('namespaces').name('*').check('approve').allowed() && authorizer.group('rollout.example.com').resource('kinds').name('*').check('approve').allowed()
     name: allowedInAllScopes

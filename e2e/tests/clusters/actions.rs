@@ -111,15 +111,60 @@ async fn unauthorized_user_is_rejected(playground: &Playground) {
         let patch = format!("spec: {{rolloutStrategy: {{canary: {{steps: {steps}}}}}}}");
         let arguments = ["--as", "bob", "patch", "csro", ROLLOUT, "--type", "merge", "--patch", &patch];
         let output = playground.kubectl().run(&arguments).await.unwrap();
-        assert_fails(&output, &["bob", "may not remove an approval step"]);
+        assert_fails(&output, &["bob", "may not remove an approval of"]);
     }
     // Nor can he bypass it by swapping the target members one at a time.
     let patch = format!("spec: {{targetClusters: [{WEST}]}}");
     let arguments = ["--as", "bob", "patch", "csro", ROLLOUT, "--type", "merge", "--patch", &patch];
     assert_fails(&playground.kubectl().run(&arguments).await.unwrap(), &["bob", "may not change the target clusters"]);
     approval_outlives_edits(playground).await;
+    stage_approvals_are_protected(playground).await;
     payload_cannot_leave_the_scope_of_its_approval(playground).await;
     assert!(list_actions(playground).await.is_empty(), "no action was stored");
+}
+
+/// A rollout without a payload whose second stage has both kinds of approval.
+const STAGED_ROLLOUT: &str = "
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata: {name: staged, annotations: {rollout.example.com/namespace: shop}}
+spec:
+  targetClusters: [a, b]
+  rolloutStrategy:
+    stages:
+    - {name: staging, targetClusters: [a], soak: 1h}
+    - name: prod
+      clusterSelector: {matchLabels: {env: prod}}
+      approvalBefore: Required
+      steps: [{setWeight: 10, pause: 5m, approval: Required}]
+";
+
+/// Edits of [`STAGED_ROLLOUT`]: original text, replacement, and the denial for a user who may not approve.
+const STAGE_EDITS: &[(&str, &str, Option<&str>)] = &[
+    ("approvalBefore: Required", "", Some("may not remove an approval")),
+    ("setWeight: 10", "setWeight: 100", Some("may not remove an approval")),
+    ("name: staging", "name: test", Some("rename or reorder the stages")),
+    ("- {name: staging, targetClusters: [a], soak: 1h}", "", Some("rename or reorder the stages")),
+    ("[a]", "[a, b]", Some("may not change the clusters of a stage")),
+    ("env: prod", "env: none", Some("may not change the clusters of a stage")),
+    ("soak: 1h", "optional: true", Some("may not make a stage optional")),
+    ("soak: 1h", "soak: 1, maxFailures: 1, analysis: {}, optional: false, approvalBefore: Required", None),
+    ("pause: 5m", "pause: 0", None),
+];
+
+async fn stage_approvals_are_protected(playground: &Playground) {
+    let kubectl = playground.kubectl();
+    apply(playground, STAGED_ROLLOUT).await;
+    for &(original, replacement, denial) in STAGE_EDITS {
+        let patch = STAGED_ROLLOUT.replace(original, replacement);
+        let arguments = ["--as", "bob", "patch", "csro/staged", "--dry-run=server", "--type=merge", "--patch", &patch];
+        let output = kubectl.run(&arguments).await.unwrap();
+        match denial {
+            Some(expected) => assert_fails(&output, &[expected]),
+            None => assert!(output.success, "{replacement}: {}", output.stderr),
+        }
+    }
+    kubectl.ok(&["delete", "csro/staged", "--timeout", "60s"]).await.unwrap();
 }
 
 /// Bob can neither prepare a run without the approval, nor skip it by reordering the steps.
@@ -128,6 +173,7 @@ async fn approval_outlives_edits(playground: &Playground) {
     let patch = ["--as", "bob", "patch", "csro", ROLLOUT, "--type", "merge", "--patch"];
     for (change, expected) in [
         ("spec: {rolloutStrategy: {order: {spreadBy: region}}}", "may not change the cluster order"),
+        ("spec: {rolloutStrategy: {canary: null, stages: [{name: a, targetClusters: [a]}]}}", "may not switch between"),
         ("metadata: {ownerReferences: [{apiVersion: v1, kind: Node, name: gone, uid: gone}]}", "may not add an owner"),
     ] {
         assert_fails(&kubectl.run(&[&patch[..], &[change]].concat()).await.unwrap(), &["bob", expected]);

@@ -213,7 +213,7 @@ async fn action_with_wrong_scopes_is_rejected(playground: &Playground) {
     let action = |scopes: Value| {
         let rollout = json!({"name": "of-pay", "uid": object.metadata.uid});
         let revision = object.status.as_ref().unwrap().revision.clone();
-        let spec = json!({"rollout": rollout, "run": 1, "step": 1, "revision": revision, "action": "Approve", "user": "ann", "scopes": scopes});
+        let spec = json!({"rollout": rollout, "run": 1, "step": 1, "revision": revision, "action": "Approve", "user": "ann", "reason": "test", "scopes": scopes});
         json!({"apiVersion": "rollout.example.com/v1alpha1", "kind": "RolloutAction", "metadata": {"name": "forged"}, "spec": spec})
             .to_string()
     };
@@ -228,6 +228,12 @@ async fn action_with_wrong_scopes_is_rejected(playground: &Playground) {
         padded["metadata"][field] = value;
         assert_rejected(&run_as(&hub, "ann", &create, &padded.to_string()).await, expected);
     }
+    // Rollback needs the verb abort, which Ann has. No other verb implies expedite.
+    let dry_run = ["create", "--dry-run=server", "-f", "-"];
+    assert_succeeded(&run_as(&hub, "ann", &dry_run, &forged.replace("Approve", "Rollback")).await);
+    let of_pay = action(json!({"namespaces": ["pay"]})).replace("Approve", "Rollback");
+    assert_rejected(&run_as(&hub, "ann", &dry_run, &of_pay).await, "requires verb abort");
+    assert_rejected(&run_as(&hub, "ann", &dry_run, &forged.replace("Approve", "Expedite")).await, "verb expedite");
     assert_succeeded(&run_as(&hub, "ann", &create, &forged).await);
     let outcome = ["wait", "ra/forged", "--for=jsonpath={.status.outcome}=Rejected", "--timeout=60s"];
     assert_succeeded(&hub.run(&outcome).await.unwrap());

@@ -111,8 +111,8 @@ spec:
   # An unknown action fails the lookup and is therefore denied.
   - name: verb
     expression: >-
-      {'Approve': 'approve', 'Abort': 'abort', 'Retry': 'retry', 'Resume': 'resume', 'AcceptHub': 'accept-hub'}
-      [object.spec.action]
+      {'Approve': 'approve', 'Abort': 'abort', 'Rollback': 'abort', 'Expedite': 'expedite', 'Retry': 'retry',
+      'Resume': 'resume', 'AcceptHub': 'accept-hub'}[object.spec.action]
   - name: isAcceptHub
     expression: object.spec.action == 'AcceptHub'
   - name: scopes
@@ -187,8 +187,8 @@ spec:
 ---
 {{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-action-metadata" $name) "root" $) }}
 ---
-# A run keeps its approvals whatever happens to the steps (rule 9). This policy protects the approvals of later runs: a
-# change that would weaken them requires the approve verb.
+# A run keeps its approvals whatever happens to the steps and stages (rules 9 and 55). This policy protects the approvals
+# of later runs: a change that would weaken them requires the approve verb.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -208,19 +208,42 @@ spec:
   # kube-system controllers perform garbage collection.
   - name: requested-by-user
     expression: "!(has(request.userInfo.groups) && 'system:serviceaccounts:kube-system' in request.userInfo.groups)"
-  - name: has-approval-step
-    expression: oldObject.spec.rolloutStrategy.canary.steps.exists(item, has(item.approval))
+  - name: has-approval
+    expression: >-
+      has(oldObject.spec.rolloutStrategy.stages)
+      ? oldObject.spec.rolloutStrategy.stages.exists(stage,
+      has(stage.approvalBefore) || (has(stage.steps) && stage.steps.exists(step, has(step.approval))))
+      : oldObject.spec.rolloutStrategy.canary.steps.exists(step, has(step.approval))
   variables:
-  - name: before
-    expression: oldObject.spec.rolloutStrategy.canary.steps.filter(step, has(step.approval))
-  - name: after
-    expression: object.spec.rolloutStrategy.canary.steps.filter(step, has(step.approval))
-  # Every weight must keep at least as many approval steps as before.
+  # canary is a single unnamed stage. The other variables have one entry per stage.
+  {{- range $age, $object := dict "new" "object" "old" "oldObject" }}
+  - name: {{ $age }}Stages
+    expression: >-
+      has({{ $object }}.spec.rolloutStrategy.stages) ? dyn({{ $object }}.spec.rolloutStrategy.stages)
+      : dyn([{{ $object }}.spec.rolloutStrategy.canary])
+  - name: {{ $age }}Names
+    expression: "variables.{{ $age }}Stages.map(stage, has(stage.name) ? stage.name : '')"
+  - name: {{ $age }}Members
+    expression: >-
+      variables.{{ $age }}Stages.map(stage, [dyn(has(stage.targetClusters) ? stage.targetClusters : []),
+      dyn(has(stage.clusterSelector) ? stage.clusterSelector : {})])
+  - name: {{ $age }}Optional
+    expression: variables.{{ $age }}Stages.map(stage, has(stage.optional) && stage.optional)
+  # The weight of each approval, with 0 for approvalBefore.
+  - name: {{ $age }}Approvals
+    expression: >-
+      variables.{{ $age }}Stages.map(stage, (has(stage.approvalBefore) ? [0] : [])
+      + (has(stage.steps) ? stage.steps : []).map(step, has(step.approval), int(step.setWeight)))
+  {{- end }}
+  # CEL has no ranges, but stage names are unique.
+  - name: stageIndexes
+    expression: variables.oldNames.map(name, variables.oldNames.indexOf(string(name)))
+  # In each stage, every weight must keep at least as many approvals as before.
   - name: stepsPreserved
     expression: >-
-      variables.before.all(step,
-      variables.after.filter(other, other.setWeight == step.setWeight).size()
-      >= variables.before.filter(other, other.setWeight == step.setWeight).size())
+      variables.stageIndexes.all(i, variables.oldApprovals[i].all(weight,
+      variables.newApprovals[i].filter(other, other == weight).size()
+      >= variables.oldApprovals[i].filter(other, other == weight).size()))
   - name: targetsUnchanged
     expression: >-
       has(object.spec.targetClusters) == has(oldObject.spec.targetClusters)
@@ -245,14 +268,18 @@ spec:
   - name: change
     expression: >-
       request.operation == 'DELETE' ? 'delete'
-      : !variables.stepsPreserved ? 'remove an approval step of'
+      : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? 'switch between canary and stages in'
+      : variables.newNames != variables.oldNames ? 'add, remove, rename or reorder the stages of'
+      : !variables.stepsPreserved ? 'remove an approval of'
+      : variables.newMembers != variables.oldMembers ? 'change the clusters of a stage of'
+      : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? 'make a stage optional in'
       : !variables.targetsUnchanged ? 'change the target clusters of'
       : !variables.orderUnchanged ? 'change the cluster order of'
       : !variables.noOwnerAdded ? 'add an owner to'
       : !variables.scopesPreserved ? 'remove a namespace or kind from' : ''
   - name: approvalsPreserved
     expression: variables.change == ''
-  {{- $operation := "variables.change + ' rollout \"' + oldObject.metadata.name + '\", which has steps with \"approval: Required\"'" }}
+  {{- $operation := "variables.change + ' rollout \"' + oldObject.metadata.name + '\", which has approvals'" }}
   {{- include "rollout-hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "'approve'" "operation" $operation) | nindent 2 }}
   validations:
   {{- include "rollout-hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'approve'" "exemption" "variables.approvalsPreserved || ") | trim | nindent 2 }}
