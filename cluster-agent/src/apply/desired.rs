@@ -31,6 +31,16 @@ pub struct DesiredObjects {
     pub is_rollback: bool,
 }
 
+impl DesiredObjects {
+    /// Excludes from a rollback the objects that the rollout has pruned or released and that another rollout has taken
+    /// over. The hub releases the claims on such objects when the run succeeds (rule 7).
+    pub(crate) fn exclude_taken_over(&mut self, state: &ManifestState, is_taken: impl Fn(&ObjectRef) -> bool) {
+        if self.is_rollback {
+            self.objects.retain(|target| state.entry(&target.object).is_some() || !is_taken(&target.object));
+        }
+    }
+}
+
 /// The desired state of one object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DesiredObject {

@@ -220,6 +220,11 @@ impl ManifestDiff<'_> {
         if !names.is_empty() {
             parts.push(format!("not pruned: {}", names.join(", ")));
         }
+        if let Some(snapshot) = self.state.snapshot(&self.desired.hash) {
+            let existed = snapshot.objects.iter().filter(|saved| saved.fields.is_some()).map(|saved| &saved.object);
+            let excluded = existed.filter(|object| !targets.iter().any(|target| target.object.is_same(object)));
+            parts.extend(excluded.take(MAX_LISTED).map(|object| format!("not restored: {object}")));
+        }
         parts.join("; ")
     }
 }

@@ -10,7 +10,10 @@ mod write;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crds::{AssignedWorkload, Intent, ObjectRef, OnDrift, ReportOutcome, WorkloadKind, WorkloadObservation};
+use crds::{
+    AssignedWorkload, Intent, ObjectRef, OnDrift, ROLLOUT_LABEL, ReportOutcome, WorkloadKind, WorkloadObservation,
+};
+use serde_json::Value;
 
 pub use self::read::RolloutObjects;
 use super::desired::{desired_state, fields};
@@ -105,6 +108,9 @@ impl Applier {
             return Err(rejection);
         }
         let mut desired = desired_state(assignment, &stored.state, &self.state_store.location(rollout))?;
+        desired.exclude_taken_over(&stored.state, |object| {
+            self.belongs_to_other_rollout(assignment, object, live_objects.value(object))
+        });
         fields::resolve_images(assignment, &mut desired, &live_objects).map_err(Rejection::Invalid)?;
         let is_applied = assignment.applied_hash() == Some(&desired.hash);
         for target in &mut desired.objects {
@@ -129,6 +135,14 @@ impl Applier {
             dry_runs: DryRunResults::default(),
             rollback_checked: None,
         })
+    }
+
+    /// Returns true if another rollout lists the object, or has applied it and still has an assignment. The label is
+    /// needed because an assignment does not list the objects of earlier revisions.
+    fn belongs_to_other_rollout(&self, assignment: &Assignment, object: &ObjectRef, live: Option<&Value>) -> bool {
+        let owner = live.and_then(|live| live["metadata"]["labels"][ROLLOUT_LABEL].as_str());
+        owner.is_some_and(|owner| owner != assignment.spec.rollout.name && self.cache.get(owner).is_some())
+            || self.cache.is_referenced_except_by(&assignment.own_uids(), object)
     }
 
     /// Runs the next step. Returns the assessment to report and an optional early requeue time. With `must_save`, the
@@ -226,6 +240,7 @@ impl Applier {
     ) -> Result<(Assessment, Option<Instant>), SyncError> {
         let assignment = ctx.assignment;
         if assignment.spec.intent == Intent::Apply && !ctx.desired.is_rollback && ctx.diff().is_in_sync() {
+            self.ensure_snapshot(ctx).await?;
             self.check_rollback(ctx).await?;
         }
         let needs_prune = !ctx.desired.is_rollback && !ctx.desired.to_prune.is_empty();

@@ -67,6 +67,20 @@ fn rule_13_rollback_targets_the_snapshot() {
 }
 
 #[test]
+fn rule_57_rollback_restores_pruned_object_unless_another_rollout_has_it() {
+    let mut rollback = manifest_assignment(&[]);
+    rollback.spec.intent = Intent::Rollback;
+    let mut pruned = state();
+    pruned.remove_entry(&config_map_ref("a"));
+    // In the last row, the rollout still owns the object, so the other rollout's assignment is stale.
+    for (state, is_taken, restored) in [(&pruned, false, 1), (&pruned, true, 0), (&state(), true, 1)] {
+        let mut desired = desired_state(&reported_assignment(&rollback, None), state, "").unwrap();
+        desired.exclude_taken_over(state, |_| is_taken);
+        assert_eq!(desired.objects.len(), restored, "{is_taken} {state:?}");
+    }
+}
+
+#[test]
 fn rule_13_rollback_without_snapshot_fails_unless_nothing_was_applied() {
     let mut rollback = manifest_assignment(&[]);
     rollback.spec.intent = Intent::Rollback;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crds::ObjectRef;
+use crds::{ObjectRef, OnDrift};
 use serde_json::Value;
 
 use crate::apply::desired::{DesiredObject, order};
@@ -10,7 +10,7 @@ use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
 use crate::apply::field_set::FieldSet;
 use crate::apply::snapshot::{InventoryEntry, SavedObject, id, is_creator, uid};
-use crate::apply::state_machine::apply_result_label;
+use crate::apply::state_machine::{LiveState as _, apply_result_label, is_outcome_final};
 use crate::apply::{ATTEMPT_LIMIT, Applier, SyncContext};
 use crate::cluster;
 use crate::cluster::discovery::Kind;
@@ -95,6 +95,23 @@ impl Applier {
             }
         }
         rejections::summarize(Vec::new(), rejected).map_or(Ok(()), |rejection| Err(SyncError::Rejected(rejection)))
+    }
+
+    /// Saves the snapshot for a revision that needs no apply, because it only drops objects or changes nothing on this
+    /// member. Its rollback needs a snapshot like any other.
+    pub(super) async fn ensure_snapshot(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
+        let assignment = ctx.assignment;
+        if ctx.diff().has_started_apply() || assignment.spec.on_drift == OnDrift::Report || is_outcome_final(assignment)
+        {
+            return Ok(());
+        }
+        let live_hash = id(&ctx.diff().capture_current());
+        let is_unsaved =
+            assignment.snapshot_id() == Some(live_hash.as_str()) && ctx.stored.state.snapshot(&live_hash).is_none();
+        if is_unsaved || !ctx.desired.to_prune.is_empty() {
+            Box::pin(self.begin_change(ctx, live_hash)).await?;
+        }
+        Ok(())
     }
 
     /// Persists the snapshot and the change that is about to be applied.
