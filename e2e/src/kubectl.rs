@@ -30,6 +30,8 @@ pub struct Kubectl {
 pub struct Output {
     /// Whether the exit code was 0.
     pub success: bool,
+    /// The exit code, or `None` if a signal ended the command.
+    pub code: Option<i32>,
     /// Standard output.
     pub stdout: String,
     /// Standard error.
@@ -71,6 +73,7 @@ impl Kubectl {
         let output = tokio::time::timeout(DEADLINE, work).await.context("kubectl timed out after 2m")??;
         Ok(Output {
             success: output.status.success(),
+            code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         })

@@ -19,7 +19,8 @@ pub fn workloads(tag: &str) -> String {
     WORKLOADS.iter().fold(namespace, |text, (kind, name)| text + &workload(*kind, name, tag))
 }
 
-fn workload(kind: WorkloadKind, name: &str, tag: &str) -> String {
+/// Returns the manifest of one workload, whose container is named `app`.
+pub fn workload(kind: WorkloadKind, name: &str, tag: &str) -> String {
     // A `DaemonSet` has no replica count.
     let extra_fields = match kind {
         WorkloadKind::Deployment => "\n  replicas: 3",

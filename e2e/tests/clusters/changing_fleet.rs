@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use crate::common::decision_log::{DecisionLog, decisions, rollout_view};
 use crate::common::{
-    TIMEOUT, V1, V2, V3, V4, apply, assert_only_rolled_back, checkout_states, kubectl_on, members_with, rollout,
-    start_fleet, status, stop_fleet, wait_for_describe, wait_for_image, wait_for_none, wait_for_phase, wait_for_reason,
-    wait_for_status,
+    TIMEOUT, V1, V2, V3, V4, apply, assert_only_rolled_back, checkout_states, kubectl_on, label_member, members_with,
+    rollout, start_fleet, status, stop_fleet, wait_for_describe, wait_for_image, wait_for_none, wait_for_phase,
+    wait_for_reason, wait_for_status,
 };
 use crds::{ClusterScopeRolloutStatus, Phase};
 use e2e::harness::{TestDir, wait_for};
@@ -40,7 +40,7 @@ async fn rule_30_to_36_and_40_run_survives_member_payload_and_hub_changes() {
 /// matching.
 async fn step_sizes_follow_membership_changes(playground: &Playground) {
     playground.kubectl().ok(&["delete", "mc", "member-5"]).await.unwrap();
-    label(playground, "member-6", "env=staging").await;
+    label_member(playground, "member-6", "env=staging").await;
     let before = checkout_states(playground).await;
     let strategy = |first: u32, second: u32| {
         format!(
@@ -55,8 +55,8 @@ async fn step_sizes_follow_membership_changes(playground: &Playground) {
     let kubeconfig = playground.member("member-5").unwrap().kubeconfig().to_str().unwrap();
     let enroll = ["enroll", "member-5", "--no-agent", "--member-kubeconfig", kubeconfig, "--label", "env=prod"];
     playground.plugin().ok(&enroll).await.unwrap();
-    label(playground, "member-6", "env=prod").await;
-    label(playground, "member-4", "env=retired").await;
+    label_member(playground, "member-6", "env=prod").await;
+    label_member(playground, "member-4", "env=retired").await;
     let is_replanned = |status: &ClusterScopeRolloutStatus| status.counts.total == 5;
     let pausing = wait_for_status(playground, ROLLOUT, "to plan five members", is_replanned).await;
     assert_eq!((pausing.phase, pausing.step, pausing.counts.healthy), (Some(Phase::Verifying), 1, 1));
@@ -69,7 +69,7 @@ async fn step_sizes_follow_membership_changes(playground: &Playground) {
     assert_eq!(members_with(playground, V2).await, ["member-1", "member-2", "member-3"]);
 
     // An updated member also leaves. It keeps the image, and the total shrinks.
-    label(playground, "member-3", "env=retired").await;
+    label_member(playground, "member-3", "env=retired").await;
     let is_replanned = |status: &ClusterScopeRolloutStatus| (status.counts.total, status.counts.healthy) == (4, 2);
     wait_for_status(playground, ROLLOUT, "to plan four members", is_replanned).await;
     apply(playground, &manifest(V2, &strategy(0, 0))).await;
@@ -79,7 +79,7 @@ async fn step_sizes_follow_membership_changes(playground: &Playground) {
     for ((member, _, old), (_, _, new)) in before.iter().zip(checkout_states(playground).await) {
         assert_eq!(new, old + i64::from(member != "member-4"), "{member}: generation");
     }
-    label(playground, "member-3", "env=prod").await;
+    label_member(playground, "member-3", "env=prod").await;
 }
 
 /// Starts a rollback that cannot finish, because the first member's controller manager is stopped and the Deployment's
@@ -159,7 +159,7 @@ async fn rule_35_member_joining_after_rollback_gets_accepted_revision(playground
     let strategy = "{progressDeadlineSeconds: 8, canary: {steps: [{setWeight: 10}], soakSeconds: 0}}";
     apply(playground, &manifest(NEVER_READY_3, strategy)).await;
     wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await;
-    label(playground, "member-4", "env=prod").await;
+    label_member(playground, "member-4", "env=prod").await;
     wait_for_image(playground, "member-4", V4).await;
     wait_for_describe(
         playground,
@@ -169,7 +169,7 @@ async fn rule_35_member_joining_after_rollback_gets_accepted_revision(playground
     .await;
     let status = status(playground, ROLLOUT).await.unwrap();
     assert_eq!((status.phase, status.run, status.counts.failed), (Some(Phase::RolledBack), 5, 1));
-    label(playground, "member-4", "env=retired").await;
+    label_member(playground, "member-4", "env=retired").await;
     for ((member, _, old), (_, image, new)) in before.iter().zip(checkout_states(playground).await) {
         let changes = match member.as_str() {
             "member-1" => 2,
@@ -216,8 +216,4 @@ spec:
     kubectl_on(playground, "member-1", &create).await;
     let joined = |status: &ClusterScopeRolloutStatus| (status.counts.healthy, status.counts.skipped) == (2, 0);
     wait_for_status(playground, "extra", "to catch up the first member", joined).await;
-}
-
-async fn label(playground: &Playground, member: &str, label: &str) {
-    playground.kubectl().ok(&["label", "mc", member, label, "--overwrite"]).await.unwrap();
 }

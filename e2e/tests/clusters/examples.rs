@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::common::{
-    HIGH_TRAFFIC, apply, eventually, kubectl_on, member_kubectl, members_with, shared, wait_for_none, wait_for_output,
-    wait_for_phase, wait_for_reason,
+    HIGH_TRAFFIC, apply, eventually, kubectl_on, label_member, member_kubectl, members_with, shared, wait_for_approval,
+    wait_for_none, wait_for_output, wait_for_phase, wait_for_reason,
 };
 use crate::fields::{APPLICATIONS, install_crds, simulate_argo_cd};
 
@@ -25,32 +25,49 @@ enum Check {
     Watchdog,
     /// The canary is updated and the run is put on hold, because the playground does not have the metric.
     NoData,
+    /// Like `Image`, with one member in each stage and with each approval in turn.
+    Stages([&'static str; 3], &'static [StageApproval]),
+    /// Like `Image`, after the file's other rollout has succeeded.
+    DependsOn,
+    /// Like `Image`, and the rollback window opens.
+    Window,
     Manifests,
     ArgoCd,
     Agentless,
     Rbac,
 }
 
+/// An approval that a run waits for: the stage, the step, and the number of members that are updated by then.
+type StageApproval = (&'static str, i32, usize);
+
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 8] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 10] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
+    ("depends-on.yaml", Check::DependsOn),
     ("drift.yaml", Check::Image),
     ("manifests.yaml", Check::Manifests),
+    ("queue.yaml", Check::Image),
     ("rbac.yaml", Check::Rbac),
     ("rollback.yaml", Check::Image),
     // Last, because it briefly adds a member that the other examples would select.
     ("agentless.yaml", Check::Agentless),
 ];
 
-const WITH_PROMETHEUS: [(&str, Check); 5] = [
+const WITH_PROMETHEUS: [(&str, Check); 8] = [
     ("baseline.yaml", Check::Image),
     ("canary.yaml", Check::Image),
     ("control-group.yaml", Check::Image),
     ("latency-gate.yaml", Check::NoData),
     ("metric-analysis.yaml", Check::Image),
+    ("progressive-sync.yaml", Check::Stages(["dev", "qa", "prod"], &[("qa", 0, 1)])),
+    ("rollback-window.yaml", Check::Window),
+    ("stages.yaml", Check::Stages(["staging", "canary", "prod"], &[("canary", 1, 2), ("prod", 0, 2)])),
 ];
+
+/// The name that the test gives to a rollout that another one depends on.
+const DEPENDENCY: &str = "example-dependency";
 
 /// Returns the files in a directory of the repository, by name.
 fn read_files(dir: &str) -> BTreeMap<String, String> {
@@ -109,7 +126,10 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
         let name = format!("example-{}", file.trim_end_matches(".yaml"));
         let image = format!("registry.example.com/checkout:v2.{name}");
         if !matches!(check, Check::Agentless | Check::Rbac) {
-            manifest = adapt_rollout(&manifest, &name, &image, pause_seconds);
+            manifest = adapt_rollouts(&manifest, &name, &image, pause_seconds);
+        }
+        if let Check::Stages(environments, _) = check {
+            set_environments(playground, *environments).await;
         }
         apply(playground, &manifest).await;
         match check {
@@ -124,6 +144,22 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
                 wait_for_image_everywhere(playground, &name, &image).await;
             }
             Check::NoData => check_latency_gate(playground, &name, &image).await,
+            Check::Stages(_, approvals) => {
+                approve_stages(playground, &name, &image, approvals).await;
+                wait_for_image_everywhere(playground, &name, &image).await;
+                set_environments(playground, ["prod"; 3]).await;
+            }
+            Check::DependsOn => {
+                wait_for_image_everywhere(playground, &name, &image).await;
+                let dependency = wait_for_phase(playground, DEPENDENCY, Phase::Succeeded).await;
+                let dependent = wait_for_phase(playground, &name, Phase::Succeeded).await;
+                assert!(dependency.finished_at.unwrap().0 <= dependent.started_at.unwrap().0);
+            }
+            Check::Window => {
+                wait_for_image_everywhere(playground, &name, &image).await;
+                let status = wait_for_phase(playground, &name, Phase::Succeeded).await;
+                assert!(status.rollback.unwrap().window_ends_at.is_some());
+            }
             Check::Manifests => check_manifests(playground, &name).await,
             Check::ArgoCd => check_argo_cd(playground, &name).await,
             Check::Agentless => check_agentless(playground).await,
@@ -136,6 +172,14 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
     }
 }
 
+/// Adapts the rollouts in a file. If there are two, the first is the dependency of the second.
+fn adapt_rollouts(file: &str, name: &str, image: &str, pause_seconds: u32) -> String {
+    let documents = file.rsplit("---\n").zip([name, DEPENDENCY]);
+    let adapted: Vec<_> = documents.map(|(text, name)| adapt_rollout(text, name, image, pause_seconds)).collect();
+    // kubectl reads a stream of JSON objects.
+    adapted.join("\n")
+}
+
 /// Renames a rollout, replaces its image, shortens its pauses, and moves its workload to the playground's namespace.
 fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) -> String {
     let mut rollout: Value = crds::yaml::from_str(manifest).unwrap();
@@ -144,6 +188,8 @@ fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) ->
         ("/spec/workload/images/app", json!(image)),
         ("/spec/workload/namespace", json!("shop")),
         ("/spec/analysis/interval", json!(5)),
+        ("/spec/dependsOn/0/name", json!(DEPENDENCY)),
+        ("/spec/rolloutStrategy/stages/0/soak", json!(pause_seconds)),
     ];
     for (pointer, replacement) in replacements {
         if let Some(value) = rollout.pointer_mut(pointer) {
@@ -154,7 +200,8 @@ fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) ->
     if rollout.pointer("/spec/analysis/compare").is_some() {
         rollout["spec"]["analysis"]["interval"] = json!(5);
     }
-    for step in rollout["spec"]["rolloutStrategy"]["canary"]["steps"].as_array_mut().unwrap() {
+    let steps = rollout.pointer_mut("/spec/rolloutStrategy/canary/steps").and_then(Value::as_array_mut);
+    for step in steps.into_iter().flatten() {
         if let Some(pause) = step.get_mut("pause") {
             *pause = json!(pause_seconds);
         }
@@ -165,6 +212,22 @@ fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) ->
 async fn wait_for_image_everywhere(playground: &Playground, name: &str, image: &str) {
     wait_for_phase(playground, name, Phase::Succeeded).await;
     assert_eq!(members_with(playground, image).await.len(), playground.member_names().len(), "{name}");
+}
+
+async fn set_environments(playground: &Playground, environments: [&str; 3]) {
+    for (member, environment) in playground.member_names().iter().zip(environments) {
+        label_member(playground, member, &format!("env={environment}")).await;
+    }
+}
+
+async fn approve_stages(playground: &Playground, name: &str, image: &str, approvals: &[StageApproval]) {
+    for &(stage, step, updated) in approvals {
+        wait_for_approval(playground, name, stage, step).await;
+        let mut expected = playground.member_names()[..updated].to_vec();
+        expected.sort();
+        assert_eq!(members_with(playground, image).await, expected, "before the approval in {stage}");
+        playground.plugin().ok(&["approve", name, "--stage", stage, "--step", &step.to_string()]).await.unwrap();
+    }
 }
 
 /// Posts the watchdog alert to the controller's webhook, as Alertmanager would.

@@ -252,6 +252,31 @@ pub async fn wait_for_reason(playground: &Playground, name: &str, reason: &str) 
     wait_for_status(playground, name, &format!("to wait for {reason}"), has_reason).await
 }
 
+/// Waits until a step of a stage needs approval. Step 0 is `approvalBefore`, and a canary rollout's stage has no name.
+pub async fn wait_for_approval(
+    playground: &Playground,
+    name: &str,
+    stage: &str,
+    step: i32,
+) -> ClusterScopeRolloutStatus {
+    wait_for_status(playground, name, &format!("to wait for approval of step {step} in stage {stage:?}"), |status| {
+        let needs_approval = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval");
+        needs_approval && status.stage == stage && status.step == step
+    })
+    .await
+}
+
+/// Sets (`key=value`) or removes (`key-`) a member's label. A test on a shared fleet must undo the change.
+pub async fn label_member(playground: &Playground, member: &str, label: &str) {
+    playground.kubectl().ok(&["label", "mc", member, label, "--overwrite"]).await.unwrap();
+}
+
+/// Runs the plugin's `wait` command and asserts its exit code.
+pub async fn assert_wait_exits(playground: &Playground, arguments: &[&str], code: i32) {
+    let output = playground.plugin().run(&[&["wait"][..], arguments].concat()).await.unwrap();
+    assert_eq!(output.code, Some(code), "wait {arguments:?}: {output:?}");
+}
+
 /// Returns the member name, image and generation of each checkout Deployment, sorted by member.
 pub async fn checkout_states(playground: &Playground) -> Vec<(String, String, i64)> {
     let clients = playground.member_clients().await.unwrap();

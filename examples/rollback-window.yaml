@@ -1,0 +1,22 @@
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata:
+  name: checkout
+spec:
+  clusterSelector:
+    matchLabels: {env: prod}
+  workload:
+    kind: Deployment
+    namespace: shop
+    name: checkout
+    images: {app: "registry.example.com/checkout:v2"}
+  rolloutStrategy:
+    canary:
+      steps:
+      - {setWeight: 10, pause: 5m}
+  analysis:
+    interval: 1m
+    failureLimit: 1
+    successRate: {minimum: "99.5%"}
+  rollback:
+    window: 24h  # keep measuring after the run has succeeded
