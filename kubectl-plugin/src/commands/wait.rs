@@ -20,7 +20,7 @@ const EXIT_SUPERSEDED: u8 = 4;
 
 /// Why the wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum WaitResult {
     Succeeded,
     /// The status line gives the cause.
     Failed,
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     let subject = revision.map_or_else(|| "the revision in the spec".to_owned(), |text| format!("revision {text}"));
     let stage = stage.unwrap_or_default();
     match outcome? {
-        Outcome::Succeeded => {
+        WaitResult::Succeeded => {
             // The last status line may already describe the next stage or run.
             if !stage.is_empty() {
                 println!("{name}: stage {stage} succeeded");
@@ -68,21 +68,25 @@ pub(crate) async fn run(
             }
             Ok(ExitCode::SUCCESS)
         }
-        Outcome::Failed => Ok(ExitCode::FAILURE),
-        Outcome::Superseded => {
+        WaitResult::Failed => Ok(ExitCode::FAILURE),
+        WaitResult::Superseded => {
             eprintln!("error: {subject} was superseded, or has not been applied to rollout {name}");
             Ok(ExitCode::from(EXIT_SUPERSEDED))
         }
-        Outcome::Quarantined => bail!("{subject} was rolled back and is quarantined"),
-        Outcome::StageUnknown => bail!("rollout {name} has no stage \"{stage}\""),
-        Outcome::StageSkipped => bail!("stage {stage} was skipped because it had no clusters"),
-        Outcome::StageUnconfirmed => bail!(
+        WaitResult::Quarantined => bail!("{subject} was rolled back and is quarantined"),
+        WaitResult::StageUnknown => bail!("rollout {name} has no stage \"{stage}\""),
+        WaitResult::StageSkipped => bail!("stage {stage} was skipped because it had no clusters"),
+        WaitResult::StageUnconfirmed => bail!(
             "{subject} succeeded, but the status does not show that stage {stage} ran. To find the run, use: kubectl clusterrollout history {name}"
         ),
     }
 }
 
-async fn wait_for_outcome(mut rollout_watcher: RolloutWatcher, name: &str, mut target: Target<'_>) -> Result<Outcome> {
+async fn wait_for_outcome(
+    mut rollout_watcher: RolloutWatcher,
+    name: &str,
+    mut target: Target<'_>,
+) -> Result<WaitResult> {
     let mut last_lines = BTreeMap::new();
     while let Some(RolloutEvent::Applied(rollout)) = rollout_watcher.next().await {
         print_status(&rollout, Format::Table, &mut last_lines)?;
@@ -95,7 +99,7 @@ async fn wait_for_outcome(mut rollout_watcher: RolloutWatcher, name: &str, mut t
 
 impl Target<'_> {
     /// Returns the outcome, or `None` if there is none yet or the status describes an earlier spec.
-    fn observe(&mut self, rollout: &ClusterScopeRollout) -> Option<Outcome> {
+    fn observe(&mut self, rollout: &ClusterScopeRollout) -> Option<WaitResult> {
         let status =
             rollout.status.as_ref().filter(|status| Some(status.observed_generation) == rollout.metadata.generation)?;
         let (phase, strategy, prefix) = (status.phase?, &rollout.spec.rollout_strategy, self.revision);
@@ -114,21 +118,21 @@ impl Target<'_> {
         let is_running = owns_run && status.finished_at.is_none() && !is_replaced;
 
         let outcome = match (phase, reason) {
-            (_, Some("Invalid" | "PayloadTooLarge")) if is_desired => return Some(Outcome::Failed),
-            (_, Some("DegradedAfterSuccess")) if is_accepted => return Some(Outcome::Failed),
+            (_, Some("Invalid" | "PayloadTooLarge")) if is_desired => return Some(WaitResult::Failed),
+            (_, Some("DegradedAfterSuccess")) if is_accepted => return Some(WaitResult::Failed),
             (Phase::RollingBack, _) if owns_run => return None,
             (Phase::RolledBack | Phase::Failed, _) | (_, Some("CatchUpHeld")) if owns_run => {
-                return Some(Outcome::Failed);
+                return Some(WaitResult::Failed);
             }
             _ if status.quarantined_revisions.iter().any(is_target) => {
-                return (!is_running).then_some(Outcome::Quarantined);
+                return (!is_running).then_some(WaitResult::Quarantined);
             }
             // The phase stays `Succeeded` while newly selected members catch up. The spec tolerates deferred members.
-            (Phase::Succeeded, None | Some("Deferred")) if owns_run => Some(Outcome::Succeeded),
+            (Phase::Succeeded, None | Some("Deferred")) if owns_run => Some(WaitResult::Succeeded),
             _ if is_desired || is_running => None,
             // The next run can start without the phase ever being `Succeeded`.
-            _ if is_accepted || (!owns_run && previous.is_some_and(is_target)) => Some(Outcome::Succeeded),
-            _ => Some(Outcome::Superseded),
+            _ if is_accepted || (!owns_run && previous.is_some_and(is_target)) => Some(WaitResult::Succeeded),
+            _ => Some(WaitResult::Superseded),
         };
         self.observe_stage(&strategy.stages, status, owns_run, outcome)
     }
@@ -139,15 +143,15 @@ impl Target<'_> {
         stages: &[Stage],
         status: &ClusterScopeRolloutStatus,
         owns_run: bool,
-        outcome: Option<Outcome>,
-    ) -> Option<Outcome> {
+        outcome: Option<WaitResult>,
+    ) -> Option<WaitResult> {
         let Some(name) = self.stage else { return outcome };
         let in_spec = stages.iter().find(|stage| stage.name == name);
         let in_status = status.stages.iter().find(|stage| stage.name == name);
         let in_run = in_status.filter(|_| owns_run);
         let is_implicit = name == IMPLICIT_STAGE && !stages.is_empty();
         if in_spec.is_none() && in_run.is_none() && !is_implicit && self.stage_had_clusters != Some(true) {
-            return Some(Outcome::StageUnknown);
+            return Some(WaitResult::StageUnknown);
         }
         if owns_run && !status.stages.is_empty() {
             self.stage_had_clusters = Some(in_run.is_some_and(|stage| stage.total > 0));
@@ -155,14 +159,14 @@ impl Target<'_> {
         // A run that ends in a stage also rolls back the stages that had succeeded.
         let is_rolled_back = status.stages.iter().any(|stage| stage.phase == StagePhase::Failed);
         match (in_run.map(|stage| stage.phase), outcome) {
-            (Some(StagePhase::Succeeded), _) if !is_rolled_back => Some(Outcome::Succeeded),
-            (Some(StagePhase::Skipped), _) => Some(Outcome::StageSkipped),
-            (_, Some(Outcome::Succeeded)) => {
+            (Some(StagePhase::Succeeded), _) if !is_rolled_back => Some(WaitResult::Succeeded),
+            (Some(StagePhase::Skipped), _) => Some(WaitResult::StageSkipped),
+            (_, Some(WaitResult::Succeeded)) => {
                 // A run does not start while a required stage is empty (rule 54).
                 let is_required = in_spec.is_some_and(|stage| !stage.optional);
                 let has_clusters = in_status.is_none_or(|stage| stage.total > 0);
                 let has_run = self.stage_had_clusters.unwrap_or(is_required && has_clusters);
-                Some(if has_run { Outcome::Succeeded } else { Outcome::StageUnconfirmed })
+                Some(if has_run { WaitResult::Succeeded } else { WaitResult::StageUnconfirmed })
             }
             _ => outcome,
         }
@@ -203,7 +207,7 @@ mod tests {
     }
 
     /// Waits for version 2.
-    fn wait(stage: Option<&str>, updates: &[ClusterScopeRollout]) -> Option<Outcome> {
+    fn wait(stage: Option<&str>, updates: &[ClusterScopeRollout]) -> Option<WaitResult> {
         let awaited = revision(2);
         let revision = Some(RevisionPrefix::parse(awaited.short()).unwrap());
         let mut target = Target { revision, stage, stage_had_clusters: None };
@@ -213,13 +217,13 @@ mod tests {
     #[test]
     fn wait_ends_only_for_the_observed_generation() {
         for (phase, reason, expected) in [
-            ("Succeeded", "Deferred", Some(Outcome::Succeeded)),
+            ("Succeeded", "Deferred", Some(WaitResult::Succeeded)),
             ("Succeeded", "MemberHealth", None),
-            ("Succeeded", "Invalid", Some(Outcome::Failed)),
-            ("Succeeded", "CatchUpHeld", Some(Outcome::Failed)),
-            ("Succeeded", "DegradedAfterSuccess", Some(Outcome::Failed)),
-            ("Pending", "PayloadTooLarge", Some(Outcome::Failed)),
-            ("RolledBack", "Quarantined", Some(Outcome::Failed)),
+            ("Succeeded", "Invalid", Some(WaitResult::Failed)),
+            ("Succeeded", "CatchUpHeld", Some(WaitResult::Failed)),
+            ("Succeeded", "DegradedAfterSuccess", Some(WaitResult::Failed)),
+            ("Pending", "PayloadTooLarge", Some(WaitResult::Failed)),
+            ("RolledBack", "Quarantined", Some(WaitResult::Failed)),
             ("Holding", "Approval", None),
         ] {
             let mut target = Target { revision: None, stage: None, stage_had_clusters: None };
@@ -245,15 +249,15 @@ mod tests {
     #[test]
     fn rule_56_wait_finds_the_outcome_after_the_next_run_has_started() {
         for (status, expected) in [
-            (json!({"acceptedRevision": revision(2)}), Outcome::Succeeded),
-            (json!({"rollback": {"revision": revision(3), "previousRevision": revision(2)}}), Outcome::Succeeded),
-            (json!({"quarantinedRevisions": [revision(2)]}), Outcome::Quarantined),
-            (json!({}), Outcome::Superseded),
+            (json!({"acceptedRevision": revision(2)}), WaitResult::Succeeded),
+            (json!({"rollback": {"revision": revision(3), "previousRevision": revision(2)}}), WaitResult::Succeeded),
+            (json!({"quarantinedRevisions": [revision(2)]}), WaitResult::Quarantined),
+            (json!({}), WaitResult::Superseded),
         ] {
             assert_eq!(wait(None, &[rollout(4, 4, "Progressing", status)]), Some(expected));
         }
         let dropped_from_queue = rollout(3, 1, "Progressing", json!({}));
-        assert_eq!(wait(None, &[dropped_from_queue]), Some(Outcome::Superseded));
+        assert_eq!(wait(None, &[dropped_from_queue]), Some(WaitResult::Superseded));
     }
 
     #[test]
@@ -267,12 +271,12 @@ mod tests {
     fn rule_54_wait_succeeds_only_for_a_stage_that_ran() {
         for (name, phase, stage_phase, expected) in [
             ("qa", "Holding", "Progressing", None),
-            ("qa", "Holding", "Succeeded", Some(Outcome::Succeeded)),
+            ("qa", "Holding", "Succeeded", Some(WaitResult::Succeeded)),
             ("qa", "RollingBack", "Succeeded", None),
-            ("qa", "RolledBack", "Succeeded", Some(Outcome::Failed)),
-            ("qa", "Succeeded", "Skipped", Some(Outcome::StageSkipped)),
-            ("typo", "Succeeded", "Succeeded", Some(Outcome::StageUnknown)),
-            (IMPLICIT_STAGE, "Succeeded", "Succeeded", Some(Outcome::StageUnconfirmed)),
+            ("qa", "RolledBack", "Succeeded", Some(WaitResult::Failed)),
+            ("qa", "Succeeded", "Skipped", Some(WaitResult::StageSkipped)),
+            ("typo", "Succeeded", "Succeeded", Some(WaitResult::StageUnknown)),
+            (IMPLICIT_STAGE, "Succeeded", "Succeeded", Some(WaitResult::StageUnconfirmed)),
         ] {
             let update = rollout(2, 2, phase, stage("qa", stage_phase));
             assert_eq!(wait(Some(name), &[update]), expected, "{name} {phase} {stage_phase}");
@@ -281,8 +285,8 @@ mod tests {
             rollout(3, 2, "Verifying", stage("edge", "Progressing")),
             rollout(3, 3, "Progressing", json!({"acceptedRevision": revision(2)})),
         ];
-        assert_eq!(wait(Some("edge"), &updates), Some(Outcome::Succeeded));
-        assert_eq!(wait(Some("edge"), &updates[1..]), Some(Outcome::StageUnconfirmed));
-        assert_eq!(wait(Some("qa"), &updates[1..]), Some(Outcome::Succeeded));
+        assert_eq!(wait(Some("edge"), &updates), Some(WaitResult::Succeeded));
+        assert_eq!(wait(Some("edge"), &updates[1..]), Some(WaitResult::StageUnconfirmed));
+        assert_eq!(wait(Some("qa"), &updates[1..]), Some(WaitResult::Succeeded));
     }
 }

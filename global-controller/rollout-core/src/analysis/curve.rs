@@ -117,6 +117,7 @@ mod tests {
         let metric = Metric { name: "errors".to_owned(), rule };
         let key = SampleKey { metric: metric.name.clone(), member: member.map(str::to_owned), background: false };
         MeasurementRequest {
+            stage: String::new(),
             key,
             gate: GateId { run: 1, step: 1, started_at: 0 },
             step_number: 2,

@@ -9,7 +9,7 @@ use super::request::{DueMeasurements, MeasurementRequest, QueryTarget};
 use super::series::Series;
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
-use crate::{Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Stage, Template};
+use crate::{GateId, Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Stage, Template};
 
 /// The lowest limit of `{{window}}` in a rollback window. It covers four scrapes at the usual interval of 15s.
 const MIN_WINDOW_SECONDS: u32 = 60;
@@ -22,25 +22,45 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     // A deleted rollout makes no further progress.
     let Some(run) = state.run().filter(|_| !state.header.deleting) else { return DueMeasurements::default() };
     let inputs = &state.effective_inputs(inputs);
-    // While the rollback window is open, a later run has changed no member and has only its preflight.
-    let mut due = gate_measurements_due(state.run_in_window().unwrap_or(run), state, inputs);
+    let (mut due, mut gates, mut measured) = (DueMeasurements::default(), Vec::new(), BTreeSet::new());
+    for run in state.run_in_window().into_iter().chain(Some(run).filter(|run| run.is_progressing())) {
+        gates.extend(add_gate_measurements(run, state, inputs, &mut measured, &mut due));
+    }
+    let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
+        // The status shows the warnings of a preflight until the next run.
+        preflight::SERIES => sample.gate.run != run.number,
+        _ => !gates.contains(&(key.background, sample.gate)) && !measured.contains(key),
+    };
+    let obsolete = inputs.samples.iter().filter(|(key, sample)| !gates.is_empty() && is_old(key, sample));
+    due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
     if let Some(preflight) = Preflight::of(run, inputs) {
         preflight.add_due(state, &mut due);
     }
     due
 }
 
-fn gate_measurements_due(run: &Run, state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
+/// Adds the series of a run to `measured`, and their requests to `due`. Returns the active gates, each with whether it
+/// is measured in the background.
+fn add_gate_measurements(
+    run: &Run,
+    state: &RolloutState,
+    inputs: &Inputs,
+    measured: &mut BTreeSet<SampleKey>,
+    due: &mut DueMeasurements,
+) -> Vec<(bool, GateId)> {
     let (pause, gates, now) = (ActiveGate::of(run), run.background_gates(), inputs.now);
     let backgrounds: Vec<ActiveGate<'_>> = gates.iter().map(|gate| ActiveGate::in_background(run, gate)).collect();
     // During a pause, its gate sets the schedule of its stage, and its measurements count toward both gates.
     let is_separate = |background: &&ActiveGate<'_>| pause.is_none_or(|pause| pause.stage != background.stage);
-    let (mut due, mut measured) = (DueMeasurements::default(), BTreeSet::new());
+
     for active in pause.iter().chain(backgrounds.iter().filter(is_separate)) {
         let background = backgrounds.iter().find(|background| background.stage == active.stage);
         let mut ranges = BTreeMap::new();
         for series in active.series(state, inputs) {
-            measured.insert(series.key.clone());
+            // An extending run and the rollback window can have the same series for a stage.
+            if !measured.insert(series.key.clone()) {
+                continue;
+            }
             let at = due_at(active, &series);
             let next = if at <= now { next_measurement_at(active, now) } else { at };
             due.next_at = due.next_at.into_iter().chain([next]).min();
@@ -54,10 +74,7 @@ fn gate_measurements_due(run: &Run, state: &RolloutState, inputs: &Inputs) -> Du
             }
         }
     }
-    if pause.is_some() || !backgrounds.is_empty() {
-        due.obsolete = obsolete_series((pause, backgrounds.first().copied()), &measured, inputs);
-    }
-    due
+    pause.iter().chain(&backgrounds).map(|active| (active.background, active.id)).collect()
 }
 
 /// Returns why the queries of a request, which read `ranges`, would not measure the new revision (rule 25).
@@ -78,21 +95,6 @@ fn check_ranges(
     let changed = (request.at - changed_at.unwrap_or_default().max(run.started_at)) / 1000;
     let timing = Timing { now: request.at / 1000, window: request.window_seconds, changed };
     ranges.iter().find_map(|ranges| ranges.violation(timing)).map(|violation| format!("the query {violation}"))
-}
-
-fn obsolete_series(
-    (pause, background): (Option<ActiveGate<'_>>, Option<ActiveGate<'_>>),
-    measured: &BTreeSet<SampleKey>,
-    inputs: &Inputs,
-) -> Vec<SampleKey> {
-    let gate_of = |key: &SampleKey| if key.background { background } else { pause };
-    let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
-        // The status shows the warnings of a preflight until the next run.
-        preflight::SERIES => pause.or(background).is_some_and(|active| sample.gate.run < active.id.run),
-        _ => gate_of(key).is_none_or(|active| sample.gate != active.id),
-    };
-    let obsolete_samples = inputs.samples.iter().filter(|(key, sample)| is_old(key, sample) && !measured.contains(key));
-    obsolete_samples.map(|(key, _)| key.clone()).collect()
 }
 
 /// Returns the time at which a series is next measured. There is always a measurement at the end of the pause.

@@ -247,8 +247,12 @@ impl<'a> Draft<'a> {
     /// Applies `change` to a member's record. First creates the record if necessary, and makes it refer to the
     /// campaign's run (see [`MemberRecord::enter_run`]).
     pub fn update_record(&mut self, kind: CampaignKind, member: &str, change: impl FnOnce(&mut MemberRecord)) {
-        let (latest_run, settled_run) = (self.state.header.runs_started, self.state.header.settled_run);
-        let number = self.run(kind).map_or(latest_run, |run| run.number);
+        let (header, run) = (&self.state.header, self.run(kind));
+        let number = run.map_or(header.runs_started, |run| run.number);
+        // The catch-up after an extending run changes nothing on most members, so they keep their previous state.
+        let is_extended = run.is_some_and(|run| run.extending && run.phase == RunPhase::Succeeded);
+        let success = header.last_success.as_ref().filter(|_| is_extended);
+        let settled_run = success.map_or(header.settled_run, |success| success.previous_settled_run);
         let mut record = self.state.members.get(member).cloned().unwrap_or_else(|| MemberRecord::new(number));
         record.enter_run(number, settled_run);
         change(&mut record);

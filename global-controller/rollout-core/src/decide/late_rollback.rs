@@ -3,8 +3,6 @@
 //! The rollback undoes what the success recorded in the header. The members then count as updated again, and the usual
 //! rollback restores them.
 
-use crds::RunOutcome;
-
 use super::draft::Draft;
 use super::{failures, gate, start};
 use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
@@ -102,11 +100,8 @@ pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure
 
 /// Makes a successful run the latest one again. It gets a new number, because members have seen a later run.
 fn reinstate_run(draft: &mut Draft<'_>, run: Run) {
-    let (number, mut generation) = (draft.state.header.runs_started + 1, 0);
-    if let Some(entry) = draft.state.history.runs.iter_mut().find(|entry| entry.number == run.number) {
-        (entry.outcome, generation) = (Some(RunOutcome::RolledBack), entry.generation);
-        entry.reason = format!("succeeded, and was rolled back in run {number}");
-    }
+    let number = draft.state.header.runs_started + 1;
+    let generation = draft.state.history.last_success(&run.revision).map_or(0, |entry| entry.generation);
     let run = Run { number, started_at: draft.inputs.now, ..run };
     start::replace_latest(draft, Campaign::new(run, draft.state.planned_members().to_vec()), generation);
 }

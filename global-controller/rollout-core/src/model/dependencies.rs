@@ -31,7 +31,7 @@ pub struct DependencyInfo {
     pub is_quarantined: bool,
     /// Its accepted revision.
     pub accepted_revision: Option<Revision>,
-    /// The generation at which the accepted revision's run started, or 0 if unknown.
+    /// The generation at which the accepted revision's first retained run started, or 0 if unknown.
     pub accepted_generation: i64,
 }
 
@@ -57,7 +57,8 @@ impl DependencyInfo {
     /// Returns whether the dependency has accepted the revision that it had in `required`, or a later one.
     pub(crate) fn satisfies(&self, required: &Self) -> bool {
         let accepted = &self.accepted_revision;
-        let is_later = (self.accepted_generation > required.generation || *accepted == self.revision)
+        let is_later = (self.accepted_generation > required.generation
+            || (self.accepted_generation == 0 && *accepted == self.revision))
             && *accepted != required.accepted_revision;
         accepted.is_some() && (*accepted == required.revision || is_later)
     }

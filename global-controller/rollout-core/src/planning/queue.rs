@@ -36,7 +36,9 @@ impl RolloutState {
     pub(crate) fn run_ahead_of_queue(&self, inputs: &Inputs) -> Option<&Run> {
         let rollout = inputs.desired.rollout().filter(|rollout| rollout.on_new_revision == OnNewRevision::Queue)?;
         let revision = &rollout.payload.as_ref()?.revision;
-        let run = self.run().filter(|run| run.revision != *revision && run.is_progressing() && !run.restoring)?;
+        let run = self
+            .run()
+            .filter(|run| run.revision != *revision && !run.is_finished() && !run.is_rolled_back() && !run.restoring)?;
         let is_expedited = self.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision);
         // A run from a store backup may be outdated, and one that was adopted without its spec cannot continue.
         let is_usable = inputs.recovery.as_ref().is_none_or(|recovery| recovery.epoch == self.header.epoch)

@@ -11,7 +11,7 @@ use proptest::sample::select;
 use rollout_core::{MemberPhase, PrometheusResult, Reachability, RunPhase, UpdateStatus, WaitingOn};
 
 use crate::simulation::metrics::{configured, no_series, of_thousand, single_value};
-use crate::simulation::scenarios::{config, image, name, one_of};
+use crate::simulation::scenarios::{config, image, name, one_of, ring, stages};
 use crate::simulation::{Simulation, Spec, images};
 
 /// The maximum number of decision rounds in one `Finish` event: enough for most runs of five members.
@@ -44,6 +44,10 @@ enum Event {
     Join(usize),
     Leave(usize),
     Relabel(usize, bool),
+    /// The member gets the label of another stage.
+    Ring(usize, &'static str),
+    Stages(Option<String>),
+    Queue(bool),
     SetReachability(usize, Reachability),
     Hub(bool),
     Pause(bool),
@@ -77,7 +81,7 @@ enum Event {
     PendingClaim(usize),
     /// The other rollouts are deleted.
     Released,
-    /// A user approves, aborts or retries. The numbers say how far the action's run and step lag behind the current
+    /// A user submits an action. The numbers say how far the action's run and step lag behind the current
     /// ones.
     Act(ActionKind, i64, i32),
     /// Action outcomes are written to the hub.
@@ -116,6 +120,9 @@ fn rollback() -> impl Strategy<Value = Option<String>> {
         Some("{maxConcurrency: 1}"),
         Some("{maxConcurrency: '50%'}"),
         Some("{scope: Member}"),
+        Some("{window: 2m}"),
+        Some("{window: 2m}"),
+        Some("{window: 90, mode: Manual}"),
     ])
 }
 
@@ -194,6 +201,11 @@ fn spec(count: usize) -> impl Strategy<Value = Spec> {
         )
 }
 
+/// Like [`spec`], but may also have stages and a queue.
+fn staged_spec(count: usize) -> impl Strategy<Value = Spec> {
+    (spec(count), stages(), any::<bool>()).prop_map(|(spec, stages, queue)| Spec { stages, queue, ..spec })
+}
+
 fn event(count: usize) -> impl Strategy<Value = Event> {
     use Event::*;
     let member = 0..count;
@@ -229,6 +241,9 @@ fn event(count: usize) -> impl Strategy<Value = Event> {
         2 => member.clone().prop_map(Leave),
         3 => (member.clone(), any::<bool>()).prop_map(|(member, prod)| Relabel(member, prod)),
         3 => (member.clone(), reach).prop_map(|(member, reach)| SetReachability(member, reach)),
+        4 => (member.clone(), select(vec!["a", "b", "c", "none"])).prop_map(|(member, ring)| Ring(member, ring)),
+        2 => stages().prop_map(Stages),
+        1 => any::<bool>().prop_map(Queue),
         1 => any::<bool>().prop_map(Hub),
         2 => any::<bool>().prop_map(Pause),
         4 => proptest::option::weighted(0.9, 2..7_u8).prop_map(Payload),
@@ -253,7 +268,7 @@ fn event(count: usize) -> impl Strategy<Value = Event> {
         2 => (0..count).prop_map(Claimed),
         1 => (0..count).prop_map(PendingClaim),
         2 => Just(Released),
-        3 => act(),
+        6 => act(),
         2 => Just(PublishOutcomes),
         6 => (-20..200_i64).prop_map(AdvanceTime),
         6 => Just(Wake),
@@ -267,6 +282,9 @@ fn act() -> impl Strategy<Value = Event> {
         ActionKind::Approve,
         ActionKind::Abort,
         ActionKind::Retry,
+        ActionKind::Rollback,
+        ActionKind::Rollback,
+        ActionKind::Expedite,
     ]);
     (kind, select(vec![0, 0, 0, 0, 1]), select(vec![0, 0, 0, 0, 1]))
         .prop_map(|(kind, runs, steps)| Event::Act(kind, runs, steps))
@@ -277,6 +295,8 @@ struct Scenario {
     sim: Simulation,
     /// The images that each member ran before this rollout first updated it, since the last success or rollback.
     original: BTreeMap<String, BTreeMap<String, String>>,
+    /// The `original` images at the time of the last success, which a rollback after success must restore.
+    before_success: BTreeMap<String, BTreeMap<String, String>>,
     /// Members that are exempt from the checks, because they were withdrawn or their agents sent false reports.
     exempt: BTreeSet<String>,
     /// The report before the latest, by member.
@@ -286,9 +306,13 @@ struct Scenario {
 }
 
 impl Scenario {
-    fn new(sim: Simulation) -> Self {
+    fn new(mut sim: Simulation) -> Self {
+        for member in 0..sim.members.len() {
+            sim.set_label(&name(member), "ring", ring(member));
+        }
         Self {
             sim,
+            before_success: BTreeMap::new(),
             original: BTreeMap::new(),
             exempt: BTreeSet::new(),
             previous_reports: BTreeMap::new(),
@@ -341,7 +365,10 @@ impl Scenario {
                 }
             }
             Event::IfMissing(policy) => sim.edit(|spec| spec.if_missing = policy),
-            Event::Join(member) => sim.add_member(&name(member), "prod"),
+            Event::Join(member) => join(sim, member),
+            Event::Ring(member, ring) => sim.set_label(&name(member), "ring", ring),
+            Event::Stages(stages) => sim.edit(|spec| spec.stages = stages),
+            Event::Queue(queue) => sim.edit(|spec| spec.queue = queue),
             Event::Leave(member) => sim.delete_member(&name(member)),
             Event::Relabel(member, prod) => sim.set_label(&name(member), "env", if prod { "prod" } else { "test" }),
             Event::SetReachability(member, reachable) => sim.set_reachability(&name(member), reachable),
@@ -376,16 +403,7 @@ impl Scenario {
                 sim.add_pending_claim("other", &name(member));
             }
             Event::Released => sim.release_claims("other"),
-            Event::Act(kind, runs, steps) if sim.state.run().is_some() => {
-                // A retry may also target members that failed to catch up to the previously accepted revision.
-                let accepted = sim.state.header.accepted_revision.clone();
-                let accepted = accepted.filter(|_| kind == ActionKind::Retry && steps > 0);
-                sim.submit_action_with(kind, |spec| {
-                    spec.run -= runs;
-                    spec.step -= steps;
-                    spec.revision = accepted.unwrap_or(spec.revision.clone());
-                });
-            }
+            Event::Act(kind, runs, steps) if sim.state.run().is_some() => self.act(kind, runs, steps),
             Event::Act(..) | Event::PendingClaim(_) => {}
             Event::PublishOutcomes => sim.publish_outcomes(),
             Event::AdvanceTime(seconds) => sim.advance(seconds),
@@ -394,6 +412,17 @@ impl Scenario {
                 sim.now = sim.now.max(next.unwrap_or(sim.now));
             }
         }
+    }
+
+    fn act(&mut self, kind: ActionKind, runs: i64, steps: i32) {
+        // A retry may also target members that failed to catch up to the previously accepted revision.
+        let accepted =
+            self.sim.state.header.accepted_revision.clone().filter(|_| kind == ActionKind::Retry && steps > 0);
+        self.sim.submit_action_with(kind, |spec| {
+            spec.run -= runs;
+            spec.step -= steps;
+            spec.revision = accepted.unwrap_or(spec.revision.clone());
+        });
     }
 
     fn reconcile_with_lost_report(&mut self, member: String) {
@@ -483,13 +512,20 @@ impl Scenario {
         for line in self.sim.decide() {
             let (word, rest) = line.split_once(' ').unwrap_or((&line, ""));
             if matches!(word, "Forget" | "Withdraw") {
-                self.exempt.insert(rest.split(':').next().unwrap().to_owned());
+                let member = rest.split(':').next().unwrap();
+                self.exempt.insert(member.to_owned());
+                self.before_success.remove(member);
             }
         }
         self.check_rollbacks();
         self.check_actions();
         let header = &self.sim.state.header;
-        if header.settled_run == settled {
+        if header.settled_run < settled {
+            // A member that has caught up since has another previous state.
+            self.before_success.retain(|member, _| !self.original.contains_key(member));
+            self.exempt.retain(|member| !self.before_success.contains_key(member));
+            self.original.append(&mut self.before_success);
+        } else if header.settled_run == settled {
             assert_eq!(header.accepted_revision, accepted, "the accepted revision changed without a successful run");
         } else {
             // A member that has not rolled back yet, or was never healthy since its assignment, keeps its rollback
@@ -500,6 +536,13 @@ impl Scenario {
                     record.phase.has_pending_rollback() || matches!(record.phase, MemberPhase::Applying { .. })
                 })
             };
+            if header.accepted_revision != accepted {
+                self.before_success.clone_from(&self.original);
+                self.before_success.retain(|member, _| {
+                    !self.exempt.contains(member)
+                        && matches!(self.sim.state.phase_of(member), MemberPhase::Healthy { .. })
+                });
+            }
             self.original.retain(|member, _| still_pending(member));
             self.exempt.retain(still_pending);
         }
@@ -526,10 +569,13 @@ impl Scenario {
 
     /// Decides until no work remains.
     fn decide_all(&mut self) {
-        self.decide();
-        while self.sim.more {
+        for _ in 0..100 {
             self.decide();
+            if !self.sim.more {
+                return;
+            }
         }
+        panic!("decisions do not end: {:?}", self.sim.decide());
     }
 
     /// Expires one deadline per member, and decides after each.
@@ -595,9 +641,9 @@ impl Scenario {
     /// Heals all faults: every member exists, is reachable and selected, and reports correctly.
     fn heal(&mut self, count: usize) {
         let sim = &mut self.sim;
-        for member in (0..count).map(name) {
-            sim.add_member(&member, "prod");
-            let agent = sim.agents.get_mut(&member).unwrap();
+        for member in 0..count {
+            join(sim, member);
+            let agent = sim.agents.get_mut(&name(member)).unwrap();
             agent.healthy = true;
             agent.live_images.get_or_insert_with(|| images("v1"));
         }
@@ -616,11 +662,17 @@ impl Scenario {
             if spec.steps.contains("101") {
                 "[{setWeight: 50, pause: 30}]".clone_into(&mut spec.steps);
             }
-            if spec.targets.is_empty() {
+            spec.queue = false;
+            if spec.targets.is_empty() || spec.stages.is_some() {
                 spec.selector = Some("{matchLabels: {env: prod}}".to_owned());
             }
         });
     }
+}
+
+fn join(sim: &mut Simulation, member: usize) {
+    sim.add_member(&name(member), "prod");
+    sim.set_label(&name(member), "ring", ring(member));
 }
 
 /// Returns a simulation with `count` members that never waits for a user. The bad members never become healthy.
@@ -628,7 +680,7 @@ fn unattended(count: usize, spec: Spec, is_bad: impl Fn(usize) -> bool) -> Simul
     let mut sim = Simulation::with_fleet(0, Spec { paused: false, ..spec });
     sim.auto_approve = true;
     for member in 0..count {
-        sim.add_member(&name(member), "prod");
+        join(&mut sim, member);
         sim.agents.get_mut(&name(member)).unwrap().never_healthy = is_bad(member);
     }
     sim
@@ -772,7 +824,7 @@ proptest! {
 
     #[test]
     fn new_leader_makes_the_same_decision_from_stored_state(
-        spec in spec(6),
+        spec in staged_spec(6),
         script in proptest::collection::vec(event(6), 0..40),
     ) {
         let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04", "m05"]));
@@ -793,7 +845,7 @@ proptest! {
 
     #[test]
     fn every_decision_is_sound_and_the_run_finishes_after_healing(
-        spec in spec(8),
+        spec in staged_spec(8),
         script in proptest::collection::vec((event(8), proptest::bool::weighted(0.8)), 0..80),
     ) {
         let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04"]));
@@ -815,7 +867,7 @@ proptest! {
 
     #[test]
     fn every_wait_has_a_specific_reason(
-        spec in spec(5),
+        spec in staged_spec(5),
         script in proptest::collection::vec(event(6), 0..60),
     ) {
         let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04"]));
@@ -831,7 +883,7 @@ proptest! {
 
     #[test]
     fn deletion_at_any_time_completes_once_all_agents_acknowledge(
-        spec in spec(6),
+        spec in staged_spec(6),
         script in proptest::collection::vec(event(6), 0..40),
         after in proptest::collection::vec(event(6), 0..20),
     ) {
@@ -882,7 +934,7 @@ proptest! {
 
     #[test]
     fn properties_hold_for_fleets_larger_than_one_transaction(
-        spec in spec(90),
+        spec in staged_spec(90),
         script in proptest::collection::vec((bulk_event(90), 0..4_usize), 0..14),
     ) {
         let mut scenario = Scenario::new(Simulation::with_fleet(0, spec.with(|spec| {
@@ -890,8 +942,8 @@ proptest! {
             // The smaller fleets cover updating one member at a time. Here it would only be slow.
             (spec.tolerance, spec.min_ready_seconds) = (None, None);
         })));
-        for member in (0..90).map(name) {
-            scenario.sim.add_member(&member, "prod");
+        for member in 0..90 {
+            join(&mut scenario.sim, member);
         }
         for (events, decisions) in script {
             for event in events {
@@ -914,8 +966,30 @@ proptest! {
     #![proptest_config(config(60))]
 
     #[test]
+    fn rule_57_rollback_after_success_among_other_events_restores_the_original_images(
+        spec in staged_spec(6),
+        by_analysis in any::<bool>(),
+        before in proptest::collection::vec(event(8), 0..12),
+        after in proptest::collection::vec(event(8), 0..20),
+    ) {
+        use Event::*;
+        let mut scenario = Scenario::new(unattended(6, spec, |_| false));
+        scenario.heal(6);
+        let releases = [Finish, Finish, Rollback(Some("{window: 5m}".to_owned())), Payload(Some(3)), Finish, Finish];
+        let trigger = if by_analysis { Prometheus(Some(1), of_thousand(500.0)) } else { Act(ActionKind::Rollback, 0, 0) };
+        for event in releases.into_iter().chain(before).chain([trigger, Wake, Measure]).chain(after) {
+            scenario.apply_event(event);
+            scenario.decide_all();
+            prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
+        }
+        scenario.heal(8);
+        scenario.sim.run_to_completion();
+        assert_ended(&scenario.sim);
+    }
+
+    #[test]
     fn rule_52_revert_among_other_events_never_quarantines_the_accepted_revision(
-        spec in spec(5),
+        spec in staged_spec(5),
         before in proptest::collection::vec(event(6), 0..10),
         after in proptest::collection::vec(event(6), 0..20),
     ) {
@@ -945,6 +1019,7 @@ fn bulk_event(count: usize) -> impl Strategy<Value = Vec<Event>> {
         1 => subset.clone().prop_map(|subset| subset.map(Event::Leave).collect()),
         1 => subset.clone().prop_map(|subset| subset.map(Event::Join).collect()),
         1 => subset.clone().prop_map(|subset| subset.map(|member| Event::Report(member, ReportOutcome::Progressing)).collect()),
+        1 => (subset.clone(), select(vec!["a", "b", "c"])).prop_map(|(subset, ring)| subset.map(|member| Event::Ring(member, ring)).collect()),
         1 => subset.prop_map(|subset| subset.map(Event::Drift).collect()),
         4 => Just(vec![Event::ReconcileAll]),
         2 => Just(vec![Event::Wake]),

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use rollout_core::{Command, Decision, Reachability};
 
-use crate::simulation::scenarios::{config, image, name, one_of};
+use crate::simulation::scenarios::{config, image, name, one_of, stages};
 use crate::simulation::{Backup, Simulation, Spec, images};
 
 const MEMBERS: usize = 5;
@@ -46,7 +46,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Backup),
         1 => Just(Restore),
         3 => Just(LoseStore),
-        3 => select(vec![ActionKind::Resume, ActionKind::Abort]).prop_map(Act),
+        6 => select(vec![ActionKind::Resume, ActionKind::Abort, ActionKind::Approve, ActionKind::Rollback]).prop_map(Act),
     ]
 }
 
@@ -56,15 +56,20 @@ fn spec() -> impl Strategy<Value = Spec> {
         one_of(vec![None, None, Some("{maxConcurrency: 1}"), Some("{scope: Member}"), Some("{mode: Manual}")]);
     let steps =
         select(vec!["[{setWeight: 20, pause: 30}, {setWeight: 60}]", "[{setWeight: 100}]", "[{setWeight: 40}]"]);
-    (steps, limit(), limit(), rollback).prop_map(|(steps, max_failures, max_unreachable, rollback)| {
-        Spec::selecting(steps).with(|spec| {
-            spec.max_concurrency = Some("'50%'".to_owned());
-            spec.deadline_seconds = Some(60);
-            spec.max_failures = max_failures;
-            spec.max_unreachable = max_unreachable;
-            spec.rollback = rollback;
-        })
-    })
+    (steps, limit(), limit(), rollback, stages(), any::<bool>()).prop_map(
+        |(steps, max_failures, max_unreachable, rollback, stages, queue)| {
+            Spec::selecting(steps).with(|spec| {
+                spec.max_concurrency = Some("'50%'".to_owned());
+                spec.deadline_seconds = Some(60);
+                spec.max_failures = max_failures;
+                spec.max_unreachable = max_unreachable;
+                spec.rollback = rollback;
+                // No Prometheus is configured.
+                spec.stages = stages.map(|stages| stages.replace(", analysis: {interval: 10s, background: true}", ""));
+                spec.queue = queue;
+            })
+        },
+    )
 }
 
 struct Scenario {
@@ -145,6 +150,7 @@ impl Scenario {
 
     /// Makes all members reachable and resumes the rollout.
     fn heal(&mut self) {
+        self.sim.auto_approve = true;
         for member in (0..MEMBERS).map(name) {
             self.sim.set_reachability(&member, Reachability::Reachable);
         }
@@ -166,6 +172,7 @@ proptest! {
         let mut scenario = Scenario { sim: Simulation::with_fleet(0, spec), backup: None, quarantined: BTreeSet::new() };
         for number in 0..MEMBERS {
             scenario.sim.add_member(&name(number), "prod");
+            scenario.sim.set_label(&name(number), "ring", ["a", "b", "b", "c", "none"][number]);
             scenario.sim.agents.get_mut(&name(number)).unwrap().live_images = Some(images(&format!("v1-{number}")));
         }
         for event in &script {
@@ -184,6 +191,7 @@ proptest! {
         scenario.sim.edit(|spec| {
             spec.image = Some("v9".to_owned());
             spec.rollback = None;
+            spec.queue = false;
         });
         scenario.sim.run_to_completion();
         prop_assert_eq!(scenario.sim.phase(), Phase::Succeeded, "waiting for {:?}", scenario.sim.waiting_on());

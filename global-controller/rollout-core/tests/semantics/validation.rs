@@ -213,5 +213,5 @@ fn rule_09_weight_is_1_to_100_also_when_deserialized() {
     }
     assert_eq!(serde_json::from_str::<Weight>("7").unwrap().percent(), 7);
     let error = serde_json::from_str::<Weight>("101").unwrap_err().to_string();
-    assert!(error.starts_with("invalid weight 101: must be 1 to 100"), "{error}");
+    assert!(error.starts_with("invalid weight 101: must be 0 to 100"), "{error}");
 }

@@ -18,7 +18,7 @@ impl Simulation {
         let payload = self.rollout().ok().and_then(|rollout| rollout.payload.as_ref());
         let spec_revision = payload.filter(|_| action == ActionKind::Retry).map(|payload| payload.revision.clone());
         let mut spec = RolloutActionSpec {
-            stage: status.stage.clone(),
+            stage: run.map_or("", |run| run.stage_name()).to_owned(),
             rollout: ActionTarget { name: header.name.clone(), uid: header.uid.clone() },
             run: run.map_or(1, |run| run.number),
             step: run.map_or(1, |run| i32::try_from(run.step_number()).expect("there are at most 33 steps")),

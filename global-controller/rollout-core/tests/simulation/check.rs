@@ -28,6 +28,7 @@ impl Simulation {
         findings.extend(lint_approvals(&self.state, &decision.state, &self.inputs()));
         assert!(findings.is_empty(), "{findings:#?} after {:#?}", self.render(&decision.commands));
         self.check_gates(decision);
+        self.check_queue(decision);
         self.check_outcome(decision);
         self.check_idempotence(decision);
         self.check_status(decision);
@@ -97,6 +98,15 @@ impl Simulation {
         }
     }
 
+    /// Checks that with `onNewRevision: Queue`, no run is superseded or changes its strategy unless a user asks for it.
+    fn check_queue(&self, decision: &Decision) {
+        let is_queued = self.summary().status.queued_revision.is_some() && !is_recovering(&self.state, &self.inputs());
+        if let Some((before, after)) = self.state.run().zip(decision.state.run()).filter(|_| is_queued) {
+            let is_same = (before.number, &before.pipeline) == (after.number, &after.pipeline);
+            assert!(is_same || after.failure.after_success || !self.actions.is_empty(), "the queue was bypassed");
+        }
+    }
+
     /// Checks that no step advances without passing its gate. At the end of the pause, every series of an
     /// updated, healthy and reachable member must have passed.
     fn check_gates(&self, decision: &Decision) {
@@ -104,10 +114,11 @@ impl Simulation {
             return;
         };
         let (RunPhase::Pausing(clock) | RunPhase::Soaking(clock)) = before.phase else { return };
-        let advanced = after.is_progressing() && after.step > before.step || after.phase == RunPhase::Succeeded;
+        let advanced = (after.is_progressing() && after.stage_index == before.stage_index && after.step > before.step)
+            || after.stages.get(before.stage_index).is_some_and(|stage| stage.phase == crds::StagePhase::Succeeded);
         let same_gate = before.number == after.number
-            && (&before.strategy.steps, before.strategy.soak_seconds, &before.gating.gate)
-                == (&after.strategy.steps, after.strategy.soak_seconds, &after.gating.gate);
+            && after.expedited_by.is_none()
+            && (&before.pipeline, &before.gating.defaults) == (&after.pipeline, &after.gating.defaults);
         if !(advanced && same_gate && before.gating.gate.is_some()) {
             return;
         }
@@ -120,6 +131,7 @@ impl Simulation {
         let is_measured = |member: &String| {
             matches!(self.state.phase_of(member), MemberPhase::Healthy { .. })
                 && !self.state.members[member].idle
+                && self.state.stage_of(member, &self.inputs()) == before.stage_name()
                 && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
         };
         let counts = |key: &SampleKey| key.member.as_ref().is_none_or(is_measured);

@@ -28,3 +28,37 @@ pub fn config(cases: u32) -> ProptestConfig {
 pub fn one_of(values: Vec<Option<&'static str>>) -> impl Strategy<Value = Option<String>> {
     select(values).prop_map(|value| value.map(str::to_owned))
 }
+
+/// Returns a strategy for `stages` as YAML, or `None` for a canary. Stage `a` matches the label `ring: a` and the member
+/// m00, stage `b` matches `ring: b`, and so on. See [`ring`] for the initial labels.
+pub fn stages() -> impl Strategy<Value = Option<String>> {
+    let fields = [
+        vec!["", "", "optional: true"],
+        vec!["", "", "approvalBefore: Required"],
+        vec![
+            "",
+            "",
+            "steps: [{setWeight: 50, pause: 30s}]",
+            "steps: [{setWeight: 34, approval: Required}, {setWeight: 100}]",
+        ],
+        vec!["", "", "soak: 1m", "soak: 30, analysis: {interval: 10s, background: true}"],
+        vec!["", "maxConcurrency: '100%'", "maxConcurrency: 2, maxFailures: 1", "maxFailures: '50%'"],
+    ];
+    let names = select(vec!["ab", "ab", "abc", "abc", "ba", "b", "cab", "ac"]);
+    let stages = (names, proptest::collection::vec(fields.map(select), 3)).prop_map(|(names, fields)| {
+        let stage = |(name, fields): (char, [&str; 5])| {
+            let targets = if name == 'a' { ", targetClusters: [m00]" } else { "" };
+            let head = format!("name: {name}, clusterSelector: {{matchLabels: {{ring: {name}}}}}{targets}");
+            let fields: Vec<&str> =
+                [head.as_str()].into_iter().chain(fields).filter(|field| !field.is_empty()).collect();
+            format!("{{{}}}", fields.join(", "))
+        };
+        format!("[{}]", names.chars().zip(fields).map(stage).collect::<Vec<_>>().join(", "))
+    });
+    proptest::option::weighted(0.6, stages)
+}
+
+/// Returns the initial value of a member's label `ring`. In a fleet of five, ring `c` is empty until a member joins.
+pub fn ring(number: usize) -> &'static str {
+    ["a", "b", "b", "b", "none", "c", "a"][number % 7]
+}

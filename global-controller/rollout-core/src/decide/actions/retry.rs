@@ -264,5 +264,5 @@ fn requeue_failed_members(draft: &mut Draft<'_>, kind: CampaignKind) {
     campaign.count_stages(records, inputs);
     campaign.run.retry = false;
     // The members may have moved to other stages since they failed.
-    draft.has_more = true;
+    draft.has_more |= campaign.run.stages.len() > 1;
 }
