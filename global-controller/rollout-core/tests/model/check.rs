@@ -1,11 +1,13 @@
 //! The safety guarantees, checked against the true state of the model instead of the leader's view.
 
-use rollout_core::{Command, MemberPhase, RolloutState, RunPhase};
+use crds::{ActionOutcome, Intent, RolloutAssignmentSpec};
+use rollout_core::{Command, MemberPhase, RolloutState, Run, RunPhase};
 use stateright::{Model as _, Path, Property};
 
-use super::setup::{Fleet, PAUSE_UNITS, initial_tag, tag_of};
+use super::setup::{Fleet, PAUSE_UNITS, Scenario, initial_tag, tag_of};
 use super::state::{Proposal, State};
 use super::step::Action;
+use super::user::{action_outcome, is_in_prod};
 use crate::liveness;
 
 /// A safety guarantee.
@@ -17,6 +19,8 @@ pub enum Guarantee {
     Steps,
     Budgets,
     Quarantine,
+    Stages,
+    Queue,
     Sound,
 }
 
@@ -28,6 +32,10 @@ pub const BUDGETS: &str = "guarantee 6: failures stay within the failure budget"
 pub const QUARANTINE: &str = "a quarantined revision is never assigned, and a reverted one is never reapplied";
 pub const OUTCOME: &str =
     "healthy members run a revision that succeeded, and after a rollback all run a known good image";
+pub const STAGES: &str = "rule 55: no member is assigned a revision before its stage is reached and approved";
+pub const QUEUE: &str = "rule 56: a queued revision is not assigned before the current run ends";
+pub const LATE_ROLLBACK: &str =
+    "rule 57: after a rollback of a successful run, the earlier revision is accepted and all members run it";
 pub const SOUND: &str = "every decision passes the linter";
 pub const TERMINATES: &str =
     "under fair scheduling, every state leads to a terminal phase or to a hold that a user can resolve";
@@ -37,6 +45,13 @@ pub const ROLLS_BACK: &str = "a run is rolled back";
 pub const SELF_REVERTS: &str = "a member rolls back on its own";
 pub const DEFERS_ROLLBACK: &str = "the rollback of an unreachable member is deferred";
 pub const REQUESTS_QUARANTINED: &str = "a quarantined revision is requested again";
+pub const PASSES_STAGES: &str = "a run succeeds in both stages";
+pub const CATCHES_UP_IN_RUN: &str = "a relabeled member catches up while the next stage awaits approval";
+pub const LEAVES_WAVE: &str = "an observed member is relabeled and leaves the started waves";
+pub const QUEUES: &str = "a revision is queued";
+pub const ROLLS_BACK_LATE: &str = "a successful run is rolled back";
+pub const ROLLS_BACK_OBSERVED: &str = "a successful run is rolling back after the next run has observed a member";
+pub const REJECTS_ACTION: &str = "an action comes too late and is rejected";
 
 pub fn properties() -> Vec<Property<Fleet>> {
     vec![
@@ -47,6 +62,9 @@ pub fn properties() -> Vec<Property<Fleet>> {
         Property::always(BUDGETS, |fleet, state| holds(state, Guarantee::Budgets) && within_budget(fleet, state)),
         Property::always(QUARANTINE, |_, state| holds(state, Guarantee::Quarantine)),
         Property::always(OUTCOME, outcome_is_true),
+        Property::always(STAGES, |_, state| holds(state, Guarantee::Stages)),
+        Property::always(QUEUE, |_, state| holds(state, Guarantee::Queue)),
+        Property::always(LATE_ROLLBACK, late_rollback_is_true),
         Property::always(SOUND, |_, state| holds(state, Guarantee::Sound)),
         Property::always(TERMINATES, liveness::terminates),
         Property::sometimes(SUCCEEDS, |_, state| phase(state) == Some(&RunPhase::Succeeded)),
@@ -61,7 +79,34 @@ pub fn properties() -> Vec<Property<Fleet>> {
                 payload.is_some_and(|payload| state.committed.state.header.quarantine.contains(&payload.revision));
             quarantined && state.requested > 0
         }),
+        Property::sometimes(PASSES_STAGES, |_, state: &State| {
+            state.committed.state.header.accepted_stages == ["staging", "prod"]
+        }),
+        Property::sometimes(CATCHES_UP_IN_RUN, |_, state: &State| {
+            phase(state) == Some(&RunPhase::AwaitingApproval)
+                && state.committed.state.members.values().any(|record| record.phase.is_updating())
+        }),
+        Property::sometimes(LEAVES_WAVE, |_, state: &State| {
+            is_observing(state) && state.committed.state.started_members().is_empty()
+        }),
+        Property::sometimes(QUEUES, |_, state: &State| state.committed.state.header.queued.is_some()),
+        Property::sometimes(ROLLS_BACK_LATE, |_, state| {
+            late_rollback(state).is_some_and(|run| run.phase == RunPhase::RolledBack)
+        }),
+        Property::sometimes(ROLLS_BACK_OBSERVED, |_, state| late_rollback(state).is_some() && is_observing(state)),
+        Property::sometimes(REJECTS_ACTION, |_, state| action_outcome(state) == Some(ActionOutcome::Rejected)),
     ]
+}
+
+/// Returns true if an agent holds an `Observe` assignment.
+fn is_observing(state: &State) -> bool {
+    let mut locals = state.members.iter().filter_map(|member| member.agent.local.as_ref());
+    locals.any(|local| local.assignment.intent == Intent::Observe)
+}
+
+/// Returns the latest run if it is a rollback after success.
+fn late_rollback(state: &State) -> Option<&Run> {
+    state.committed.state.run().filter(|run| run.failure.after_success)
 }
 
 fn phase(state: &State) -> Option<&RunPhase> {
@@ -91,6 +136,32 @@ fn outcome_is_true(fleet: &Fleet, state: &State) -> bool {
     })
 }
 
+/// Checks an applied rollback of the second image. Until the next run starts, the first image is accepted, and every
+/// member really runs it once the rollback has ended.
+fn late_rollback_is_true(fleet: &Fleet, state: &State) -> bool {
+    if fleet.setup.scenario != Scenario::LateRollback || action_outcome(state) != Some(ActionOutcome::Applied) {
+        return true;
+    }
+    let (earlier, rejected) = (fleet.setup.images[0], fleet.setup.images[1]);
+    let accepted = fleet.accepted_tag(&state.committed.state);
+    let mut agents = state.members.iter().map(|member| &member.agent);
+    match late_rollback(state) {
+        Some(run) => {
+            accepted == Some(earlier)
+                && (!run.is_finished() || agents.all(|agent| agent.image == earlier && agent.ready))
+        }
+        None => accepted != Some(rejected) && agents.all(|agent| agent.image != rejected),
+    }
+}
+
+/// Returns true unless the member is labeled for `prod` while that stage lacks its approval or a member that was healthy
+/// before it. [`STEPS`] covers the pause in between.
+pub fn is_stage_open(fleet: &Fleet, state: &State, member: usize) -> bool {
+    fleet.setup.scenario != Scenario::Stages
+        || !is_in_prod(member, state.user.relabeled)
+        || (state.user.action.is_some() && state.members.iter().any(|other| other.agent.healthy_fence > 0))
+}
+
 fn holds(state: &State, guarantee: Guarantee) -> bool {
     state.violation.as_ref().is_none_or(|(violation, _)| *violation != guarantee)
 }
@@ -109,17 +180,38 @@ fn within_budget(fleet: &Fleet, state: &State) -> bool {
 /// Returns the guarantee that a commit violates, based on the true state when it was decided.
 pub fn find_violation(fleet: &Fleet, before: &RolloutState, proposal: &Proposal) -> Option<(Guarantee, String)> {
     let after = &proposal.decision.state;
-    let quarantined = proposal.decision.commands.iter().find_map(|command| match command {
-        Command::Assign { member, spec } => {
-            let forward = matches!(spec.intent, crds::Intent::Apply | crds::Intent::Observe);
-            let quarantined = before.header.quarantine.contains(&spec.revision);
-            (forward && quarantined)
-                .then(|| format!("{member} is assigned {} with a quarantined revision", spec.intent.as_str()))
+    let in_assignment = proposal.decision.commands.iter().find_map(|command| match command {
+        Command::Assign { spec, .. } if matches!(spec.intent, Intent::Apply | Intent::Observe) => {
+            let guarantee = find_assignment_violation(fleet, before, proposal, spec)?;
+            Some((
+                guarantee,
+                format!("{} is assigned {} with revision {}", spec.member, spec.intent.as_str(), spec.revision),
+            ))
         }
         _ => None,
     });
-    let quarantined = quarantined.map(|detail| (Guarantee::Quarantine, detail));
-    quarantined.or_else(|| find_step_violation(fleet, before, after, proposal).map(|detail| (Guarantee::Steps, detail)))
+    in_assignment
+        .or_else(|| find_step_violation(fleet, before, after, proposal).map(|detail| (Guarantee::Steps, detail)))
+}
+
+/// Checks an `Apply` or `Observe` assignment.
+fn find_assignment_violation(
+    fleet: &Fleet,
+    before: &RolloutState,
+    proposal: &Proposal,
+    spec: &RolloutAssignmentSpec,
+) -> Option<Guarantee> {
+    if before.header.quarantine.contains(&spec.revision) {
+        return Some(Guarantee::Quarantine);
+    }
+    let member = fleet.names.iter().position(|name| *name == spec.member).unwrap();
+    // A member that was assigned the revision stays in its stage.
+    if !proposal.facts[member].is_stage_open && !before.phase_of(&spec.member).is_assigned() {
+        return Some(Guarantee::Stages);
+    }
+    let overtakes = before.run().is_some_and(|run| !run.is_finished() && run.revision != spec.revision)
+        && before.header.accepted_revision.as_ref() != Some(&spec.revision);
+    (fleet.setup.scenario == Scenario::Queue && overtakes).then_some(Guarantee::Queue)
 }
 
 /// Checks a step transition.
@@ -135,14 +227,15 @@ fn find_step_violation(
     let (old, new) = (before.run()?, after.run()?);
     let advanced = matches!(new.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_) | RunPhase::Succeeded)
         && old.phase != new.phase;
-    if old.number != new.number || !(advanced || new.step > old.step) {
+    let step_ended = (new.stage_index, new.step) > (old.stage_index, old.step);
+    if old.number != new.number || !(advanced || step_ended) {
         return None;
     }
     let paused = matches!(old.phase, RunPhase::Pausing(_)) && old.strategy.steps.get(old.step).is_some();
     if paused && proposal.phase_age < PAUSE_UNITS {
         return Some(format!("a pause of {} units ended after {}", PAUSE_UNITS, proposal.phase_age));
     }
-    if !paused && new.step > old.step && old.strategy.steps[old.step].pause_seconds > 0 {
+    if !paused && step_ended && old.strategy.steps.get(old.step).is_some_and(|step| step.pause_seconds > 0) {
         return Some("a step ended without its pause".to_owned());
     }
     let (mut healthy, mut failed, mut unreachable) = (0, 0, 0);

@@ -11,9 +11,10 @@ use rollout_core::{
     RolloutState, Samples, decide, lint, lint_approvals, lint_assignments,
 };
 
-use super::check::{Guarantee, find_violation};
+use super::check::{Guarantee, find_violation, is_stage_open};
 use super::setup::{Bug, Fleet, NOW, tag_of, tag_of_assignment};
-use super::state::{Assignment, GroundTruth, Leader, Proposal, Shared, State, StoreContents};
+use super::state::{Assignment, GroundTruth, Leader, Proposal, Shared, State, StoreContents, update_members};
+use super::user::{action_info, is_in_prod};
 
 const EPOCH: i64 = 1;
 /// The offset of a skewed clock, in milliseconds.
@@ -22,7 +23,9 @@ const HOUR: Millis = 3_600_000;
 /// Returns the leader's inputs at the time `now`.
 pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
     let named = || fleet.names.iter().cloned().zip(&state.members);
-    let reachability = fleet.names.iter().cloned().zip(&state.leader.reachability);
+    let relabeled = state.user.relabeled.filter(|_| !fleet.has_bug(Bug::RelabelMissed));
+    let reachability = state.leader.reachability.iter().enumerate();
+    let members = reachability.map(|(number, reachable)| facts(*reachable, is_in_prod(number, relabeled)));
     let mut assignments = state.committed.assignments.clone();
     for (name, member) in named() {
         if let Some(assignment) = assignments.get_mut(&name) {
@@ -37,11 +40,11 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
         } else {
             DesiredState::Present { rollout: Arc::clone(&fleet.rollouts[state.requested]) }
         },
-        members: reachability.map(|(name, reachability)| (name, facts(*reachability))).collect(),
+        members: fleet.names.iter().cloned().zip(members).collect(),
         assignments: assignments.into_iter().collect(),
         reports: reports.collect(),
         claims: state.committed.claims.clone(),
-        actions: Vec::new(),
+        actions: action_info(fleet, state).into_iter().collect(),
         samples: Samples::new(),
         alerts: ReceivedAlerts::new(),
         gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
@@ -52,11 +55,12 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
     }
 }
 
-fn facts(reachable: Reachability) -> MemberInfo {
+fn facts(reachable: Reachability, in_prod: bool) -> MemberInfo {
+    let env = if in_prod { "prod" } else { "staging" };
     MemberInfo {
         binding: crds::Binding::default(),
         mismatch: None,
-        labels: BTreeMap::new(),
+        labels: BTreeMap::from([("env".to_owned(), env.to_owned())]),
         reachable,
         cordoned: false,
         uploaded: true,
@@ -78,8 +82,9 @@ pub struct Evaluation {
 /// Evaluates the leader's decision for the current state, with memoization.
 pub fn evaluate(fleet: &Fleet, state: &State) -> Arc<Evaluation> {
     let mut hasher = DefaultHasher::new();
-    let State { committed, leader, members, requested, deleting, .. } = state;
+    let State { committed, leader, members, requested, user, deleting, .. } = state;
     (committed, &leader.reachability, leader.judging_since, requested, deleting, now(fleet, state)).hash(&mut hasher);
+    user.hash(&mut hasher);
     for member in members {
         (member.assigned, member.stored).hash(&mut hasher);
     }
@@ -133,12 +138,13 @@ fn proposal(fleet: &Fleet, state: &mut State, evaluation: &Evaluation) -> Option
         return None;
     }
     let members = fleet.names.iter().zip(&state.members).zip(&state.leader.reachability);
-    let facts = members.map(|((name, member), reachability)| {
+    let facts = members.enumerate().map(|(number, ((name, member), reachability))| {
         let spec = state.committed.assignments.get(name).map(|assignment| &assignment.spec);
         let applies = spec.is_some_and(|spec| spec.intent == Intent::Apply);
         GroundTruth {
             was_healthy: applies && member.assigned == member.agent.healthy_fence,
             unreachable: *reachability == Reachability::Unreachable,
+            is_stage_open: is_stage_open(fleet, state, number),
         }
     });
     Some(Proposal { decision, facts: facts.collect(), phase_age: state.phase_age, age: 0, overtaken: false })
@@ -210,7 +216,12 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
     if let Some(run) = after.state.latest.as_mut().map(|latest| &mut latest.run)
         && fleet.has_bug(Bug::FailureCountLost)
     {
-        run.failures = 0;
+        for stage in &mut run.stages {
+            stage.failures = 0;
+        }
+    }
+    if fleet.has_bug(Bug::SettledRecordLost) {
+        update_members(&mut after.state.members, |record| record.settled = None);
     }
     if fleet.has_bug(Bug::QuarantineLost) {
         after.state.header.quarantine.clear();
@@ -240,8 +251,8 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
 }
 
 /// Returns the position of the run. A pause starts or ends when it changes.
-fn run_position(state: &RolloutState) -> Option<(i64, usize, std::mem::Discriminant<rollout_core::RunPhase>)> {
-    state.run().map(|run| (run.number, run.step, std::mem::discriminant(&run.phase)))
+fn run_position(state: &RolloutState) -> Option<(i64, usize, usize, std::mem::Discriminant<rollout_core::RunPhase>)> {
+    state.run().map(|run| (run.number, run.stage_index, run.step, std::mem::discriminant(&run.phase)))
 }
 
 /// Sends the assignments of a decision, each with the store's next revision as its fence.

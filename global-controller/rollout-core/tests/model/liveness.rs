@@ -13,7 +13,7 @@ use rollout_core::{Reachability, summarize, waiting_on};
 
 use crate::agent;
 use crate::leader::inputs;
-use crate::setup::{Fleet, NOW};
+use crate::setup::{Fleet, NOW, Scenario};
 use crate::state::State;
 use crate::step::Action;
 
@@ -60,7 +60,7 @@ fn digest(state: &State) -> u64 {
     hasher.finish()
 }
 
-/// Takes the first enabled action that changes the state: links first, then the leader, then the members.
+/// Takes the first enabled action that changes the state: links first, then an approval, the leader and the members.
 fn next(fleet: &Fleet, state: &State) -> Option<State> {
     let try_action = |action: Action| {
         let mut next = state.clone();
@@ -73,6 +73,11 @@ fn next(fleet: &Fleet, state: &State) -> Option<State> {
         if state.leader.reachability[number] != Reachability::Reachable {
             return try_action(Action::MarkReachable(number));
         }
+    }
+    if fleet.setup.scenario == Scenario::Stages
+        && let Some(approved) = try_action(Action::Submit)
+    {
+        return Some(approved);
     }
     let late = state.deposed.as_ref().and_then(|_| try_action(Action::CommitLate));
     let decides = || try_action(if state.leader.proposal.is_some() { Action::Commit } else { Action::Decide });

@@ -15,9 +15,10 @@
 //!   nothing else are merged (see `state`), so no run is truncated within these bounds.
 //!
 //! Not modeled: workloads that become unhealthy after being healthy, the hub, claims of other rollouts, and
-//! members that join or leave. The `properties` tests cover those randomly.
+//! members that join or leave. The `properties` tests cover those randomly. Analysis, and therefore the rollback
+//! window, is not modeled either.
 //!
-//! The tests take one to two minutes on one core. To print the number of states, run
+//! The tests take two to three minutes on one core. To print the number of states, run
 //! `cargo test --release -p rollout-core --test model -- --nocapture`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
@@ -32,16 +33,18 @@ mod setup;
 mod spec;
 mod state;
 mod step;
+mod user;
 
 use std::time::Instant;
 
 use stateright::{Checker as _, HasDiscoveries, Model as _};
 
 use check::{
-    BUDGETS, COMMITTED, DEFERS_ROLLBACK, FENCES, Guarantee, ONE_LEADER, OUTCOME, QUARANTINE, REQUESTS_QUARANTINED,
-    ROLLS_BACK, SELF_REVERTS, SOUND, STEPS, SUCCEEDS, TERMINATES,
+    BUDGETS, CATCHES_UP_IN_RUN, COMMITTED, DEFERS_ROLLBACK, FENCES, Guarantee, LATE_ROLLBACK, LEAVES_WAVE, ONE_LEADER,
+    OUTCOME, PASSES_STAGES, QUARANTINE, QUEUE, QUEUES, REJECTS_ACTION, REQUESTS_QUARANTINED, ROLLS_BACK,
+    ROLLS_BACK_LATE, ROLLS_BACK_OBSERVED, SELF_REVERTS, SOUND, STAGES, STEPS, SUCCEEDS, TERMINATES,
 };
-use setup::{Bug, Faults, Fleet, Setup};
+use setup::{Bug, Faults, Fleet, Scenario, Setup};
 
 /// Explores all states and prints statistics. Fails if a property is violated or an outcome in `expected` is
 /// unreachable.
@@ -76,6 +79,7 @@ fn assert_detected(setup: Setup, bug: Bug, property: &'static str) {
 
 const GOOD: Setup = Setup {
     name: "two members, good image",
+    scenario: Scenario::Canary,
     members: 2,
     images: &[2],
     recreates: false,
@@ -147,6 +151,36 @@ fn rule_51_rollout_is_deleted_and_recreated() {
     let same_image = Setup { name: "recreated with the same image", members: 1, images: &[9, 9], faults, ..RECREATED };
     explore(same_image, &[ROLLS_BACK]);
     assert_detected(RECREATED, Bug::RetainedStatesLost, OUTCOME);
+}
+
+const ONE_CRASH: Faults = Faults { crashes: 1, stalls: 0, delays: 0, partitions: 0, restarts: 0 };
+
+#[test]
+fn rule_55_stages_with_approval_and_relabel() {
+    let faults = Faults { stalls: 1, ..ONE_CRASH };
+    let setup = Setup { name: "two stages", scenario: Scenario::Stages, faults, ..GOOD };
+    explore(setup, &[PASSES_STAGES, CATCHES_UP_IN_RUN, LEAVES_WAVE]);
+    assert_detected(Setup { faults: Faults::default(), ..setup }, Bug::RelabelMissed, STAGES);
+}
+
+#[test]
+fn rule_56_revisions_queue_behind_good_and_bad_runs() {
+    let setup = Setup { name: "queue", scenario: Scenario::Queue, images: &[2, 9, 3], faults: ONE_CRASH, ..GOOD };
+    explore(setup, &[QUEUES, SUCCEEDS, ROLLS_BACK]);
+    assert_detected(Setup { faults: Faults::default(), ..setup }, Bug::QueueIgnored, QUEUE);
+}
+
+#[test]
+fn rule_57_rollback_after_success_races_with_the_next_run() {
+    let setup = Setup {
+        name: "rollback after success",
+        scenario: Scenario::LateRollback,
+        images: &[2, 3, 4],
+        faults: ONE_CRASH,
+        ..GOOD
+    };
+    explore(setup, &[ROLLS_BACK_LATE, ROLLS_BACK_OBSERVED, REJECTS_ACTION]);
+    assert_detected(Setup { faults: Faults::default(), ..setup }, Bug::SettledRecordLost, LATE_ROLLBACK);
 }
 
 #[test]

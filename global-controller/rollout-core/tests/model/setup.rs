@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
-use crds::{RolloutAssignmentSpec, images_hash};
-use rollout_core::{Millis, Rollout, RolloutState};
+use crds::{ClusterScopeRollout, OnNewRevision, RolloutAssignmentSpec, images_hash};
+use rollout_core::{Millis, Rollout, RolloutState, validate};
 
 use super::leader::Evaluation;
 use super::spec::Spec;
@@ -34,10 +34,25 @@ pub struct Faults {
     pub restarts: u8,
 }
 
+/// The rollout's strategy, and what users do besides requesting images.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// A new image supersedes the current run.
+    Canary,
+    /// The stage `staging` has the steps, and the optional stage `prod` has `approvalBefore`. Users approve `prod`, and
+    /// may move one member to the other stage at any time.
+    Stages,
+    /// A new image is queued behind the current run.
+    Queue,
+    /// Users may roll back the second image at any time while it is accepted.
+    LateRollback,
+}
+
 /// A fleet and a rollout with one explicit step that has a pause, and the implicit final step without a soak.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
     pub name: &'static str,
+    pub scenario: Scenario,
     /// The number of members: 1 to 3.
     pub members: usize,
     /// The images that users request, in order. Image 2 is good, and image 9 never becomes ready.
@@ -79,6 +94,12 @@ pub enum Bug {
     QuarantineLost,
     /// A recreated rollout does not find the previous states that the deleted one retained.
     RetainedStatesLost,
+    /// The leader does not see label changes.
+    RelabelMissed,
+    /// The leader does not see `onNewRevision: Queue`.
+    QueueIgnored,
+    /// Commits lose the record that an observed member keeps from the last successful run.
+    SettledRecordLost,
 }
 
 /// The model.
@@ -100,7 +121,7 @@ pub struct Fleet {
 impl Fleet {
     pub fn new(setup: Setup, bug: Option<Bug>) -> Self {
         let names: Vec<String> = (1..=setup.members).map(|number| format!("m{number}")).collect();
-        let rollouts = (0..setup.images.len()).map(|index| Arc::new(rollout(&setup, &names, index))).collect();
+        let rollouts = (0..setup.images.len()).map(|index| Arc::new(rollout(&setup, bug, &names, index))).collect();
         let initial = (0..setup.members).map(initial_tag);
         let tags = initial.chain(setup.images.iter().copied());
         let hashes = tags.map(|tag| (images_hash(&images(tag)), tag)).collect();
@@ -162,7 +183,7 @@ pub fn tag_of_assignment(spec: &RolloutAssignmentSpec) -> Tag {
     tag_of(spec.images())
 }
 
-fn rollout(setup: &Setup, names: &[String], index: usize) -> Rollout {
+fn rollout(setup: &Setup, bug: Option<Bug>, names: &[String], index: usize) -> Rollout {
     let targets: Vec<&str> = names.iter().map(String::as_str).collect();
     let pause = i64::from(PAUSE_UNITS) * UNIT / 1000;
     let mut spec = Spec::new(&targets, &format!("[{{setWeight: {}, pause: {pause}}}]", setup.weight));
@@ -175,5 +196,20 @@ fn rollout(setup: &Setup, names: &[String], index: usize) -> Rollout {
     spec.deadline_seconds = Some(i64::from(DEADLINE_UNITS) * UNIT / 1000);
     spec.generation = i64::try_from(index).unwrap() + 1;
     spec.recreations = u32::from(setup.recreates && index > 0);
-    spec.validate().unwrap()
+    let mut object: ClusterScopeRollout = crds::yaml::from_str(&spec.yaml()).unwrap();
+    let strategy = &mut object.spec.rollout_strategy;
+    if setup.scenario == Scenario::Queue && bug != Some(Bug::QueueIgnored) {
+        strategy.on_new_revision = OnNewRevision::Queue;
+    }
+    if setup.scenario == Scenario::Stages {
+        let stages = format!(
+            "
+- {{name: staging, clusterSelector: {{matchLabels: {{env: staging}}}}, steps: {}, soak: 0}}
+- {{name: prod, clusterSelector: {{matchLabels: {{env: prod}}}}, approvalBefore: Required, optional: true}}",
+            spec.steps
+        );
+        strategy.canary = None;
+        strategy.stages = crds::yaml::from_str(&stages).unwrap();
+    }
+    validate(&object).unwrap()
 }

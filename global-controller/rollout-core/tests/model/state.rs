@@ -3,15 +3,16 @@
 //! - The current time is always the same instant. Advancing time shifts all timestamps back, and timestamps older than
 //!   the longest duration are clamped.
 //! - A member's fences and report sequence numbers are renumbered by rank, because only their order matters.
-//! - Fields that affect no decision are normalized: the decision count, run start times, finished runs other than the
-//!   accepted one, outgoing alerts and, since the model receives no alerts, the time of a member's assignment.
+//! - Fields that affect no decision are normalized: the counts of decisions and superseded runs, run start times,
+//!   finished runs that are not accepted and cannot be accepted again, and outgoing alerts. Since the model has no
+//!   analysis, so are the time of a member's assignment and the timestamps that are kept for a rollback after success.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use crds::{Intent, ReportOutcome, RolloutAssignment, RunOutcome};
+use crds::{Intent, ReportOutcome, Revision, RolloutAssignment, RunOutcome};
 use rollout_core::{
     Claims, Clock, Decision, Map, MemberPhase, MemberRecord, Millis, Outage, Reachability, RolloutState,
     RunHistoryEntry, RunPhase,
@@ -19,6 +20,7 @@ use rollout_core::{
 use serde::Serialize;
 
 use super::setup::{DEADLINE_UNITS, Faults, NOW, UNIT};
+use super::user::UserChanges;
 
 /// The image of a member's one container, by number.
 pub type Tag = u8;
@@ -87,6 +89,7 @@ pub struct State {
     pub members: Vec<Member>,
     /// The index of the rollout that users currently request.
     pub requested: usize,
+    pub user: UserChanges,
     /// Whether the rollout is being deleted, to be created again as the requested one.
     pub deleting: bool,
     /// The image of a deleted rollout that had succeeded.
@@ -135,6 +138,8 @@ pub struct GroundTruth {
     /// Whether the member has been healthy under its current Apply assignment.
     pub was_healthy: bool,
     pub unreachable: bool,
+    /// Whether the stage that matches the member's labels has been reached and approved.
+    pub is_stage_open: bool,
 }
 
 /// A member, and the messages in flight to and from it.
@@ -269,16 +274,28 @@ impl Shared<Proposal> {
 /// Normalizes the fields that affect no decision.
 fn normalize(state: &mut RolloutState) {
     state.header.decisions = 0;
+    state.header.superseded_runs = 0;
+    if let Some(run) = state.header.last_success.as_mut().and_then(|success| success.run.as_deref_mut()) {
+        (run.gating.started_at, run.gating.ended_at) = (0, 0);
+    }
     for campaign in state.latest.iter_mut().chain(&mut state.catch_up) {
         campaign.run.started_at = NOW;
         campaign.run.finished_at = campaign.run.finished_at.map(|_| NOW);
     }
-    update_members(&mut state.members, |record| record.assigned_at = 0);
+    update_members(&mut state.members, |record| {
+        record.assigned_at = 0;
+        if let Some(settled) = record.settled.as_deref_mut() {
+            settled.outage = Outage::None;
+            update_timestamps(settled, |_| 0);
+        }
+    });
     let RolloutState { history, header, .. } = state;
     let latest = history.runs.last().map(|run_record| run_record.number);
+    let previous = header.last_success.as_ref().and_then(|success| success.previous_revision.as_ref());
+    let is_kept =
+        |revision: &Revision| header.accepted_revision.as_ref() == Some(revision) || previous == Some(revision);
     let accepted = |run_record: &RunHistoryEntry| {
-        run_record.outcome == Some(RunOutcome::Succeeded)
-            && Some(&run_record.revision) == header.accepted_revision.as_ref()
+        run_record.outcome == Some(RunOutcome::Succeeded) && is_kept(&run_record.revision)
     };
     history.runs.retain(|run_record| Some(run_record.number) == latest || accepted(run_record));
     for run_record in &mut history.runs {
@@ -287,7 +304,7 @@ fn normalize(state: &mut RolloutState) {
         run_record.reason.clear();
     }
     let latest = history.runs.last().map(|run_record| run_record.revision.clone());
-    history.payloads.retain(|name, _| latest.as_ref() == Some(name) || header.accepted_revision.as_ref() == Some(name));
+    history.payloads.retain(|name, _| latest.as_ref() == Some(name) || is_kept(name));
     let alerts = &mut state.header.alerts.0;
     alerts.retain(|raised| raised.until.is_none());
     for raised in alerts.iter_mut() {
@@ -378,27 +395,29 @@ fn shift_state(state: &mut RolloutState, shift_timers: bool) {
             _ => {}
         }
     }
-    update_members(&mut state.members, |record| {
-        match &mut record.phase {
-            MemberPhase::Applying { since }
-            | MemberPhase::Healthy { since }
-            | MemberPhase::Unhealthy { since }
-            | MemberPhase::RollingBack { since }
-            | MemberPhase::RolledBack { since } => *since = shift_back(*since),
-            MemberPhase::Planned
-            | MemberPhase::Observing
-            | MemberPhase::Deferred
-            | MemberPhase::Withdrawing
-            | MemberPhase::Skipped => {}
-        }
-        if let Outage::Ended { at } = &mut record.outage {
-            *at = shift_back(*at);
-        }
-        record.ready_since = record.ready_since.map(shift_back);
-    });
+    update_members(&mut state.members, |record| update_timestamps(record, shift_back));
 }
 
-fn update_members(members: &mut Map<MemberRecord>, change: impl Fn(&mut MemberRecord)) {
+fn update_timestamps(record: &mut MemberRecord, change: fn(Millis) -> Millis) {
+    match &mut record.phase {
+        MemberPhase::Applying { since }
+        | MemberPhase::Healthy { since }
+        | MemberPhase::Unhealthy { since }
+        | MemberPhase::RollingBack { since }
+        | MemberPhase::RolledBack { since } => *since = change(*since),
+        MemberPhase::Planned
+        | MemberPhase::Observing
+        | MemberPhase::Deferred
+        | MemberPhase::Withdrawing
+        | MemberPhase::Skipped => {}
+    }
+    if let Outage::Ended { at } = &mut record.outage {
+        *at = change(*at);
+    }
+    record.ready_since = record.ready_since.map(change);
+}
+
+pub fn update_members(members: &mut Map<MemberRecord>, change: impl Fn(&mut MemberRecord)) {
     let changed = |(name, record): (&String, &MemberRecord)| {
         let mut record = record.clone();
         change(&mut record);

@@ -8,14 +8,19 @@ use stateright::{Model, Property};
 use super::agent;
 use super::check;
 use super::leader;
-use super::setup::{Bug, Fleet, NOW, initial_tag};
+use super::setup::{Bug, Fleet, NOW, Scenario, initial_tag};
 use super::state::{Agent, LONG_AGO_UNITS, Leader, Member, Shared, State, StoreContents};
+use super::user::{self, UserChanges};
 
 /// A transition. The arguments are the index of a member, then the index of an assignment or report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A user requests the next image.
     RequestNextImage,
+    /// A user moves the member to the other stage.
+    Relabel(usize),
+    /// A user creates the approval or the rollback of the [`Scenario`].
+    Submit,
     /// The leader decides and commits.
     Decide,
     /// The leader decides, but the commit is delayed.
@@ -71,6 +76,7 @@ impl Model for Fleet {
             deposed: None,
             members: (0..count).map(|number| Member::new(Agent::new(initial_tag(number)))).collect(),
             requested: 0,
+            user: UserChanges::default(),
             deleting: false,
             accepted_earlier: None,
             remaining_faults: self.setup.faults,
@@ -83,7 +89,8 @@ impl Model for Fleet {
         if state.violation.is_some() {
             return;
         }
-        self.push_leader_actions(state, actions);
+        self.push_user_actions(state, actions);
+        Self::push_leader_actions(state, actions);
         for (number, member) in state.members.iter().enumerate() {
             self.push_member_actions(state, number, member, actions);
         }
@@ -108,10 +115,19 @@ impl Member {
 }
 
 impl Fleet {
-    fn push_leader_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if state.requested + 1 < self.rollouts.len() {
+    fn push_user_actions(&self, state: &State, actions: &mut Vec<Action>) {
+        if user::may_request_next_image(self, state) {
             actions.push(Action::RequestNextImage);
         }
+        if self.setup.scenario == Scenario::Stages && state.user.relabeled.is_none() {
+            actions.extend((0..self.setup.members).map(Action::Relabel));
+        }
+        if user::possible_action(self, state).is_some() {
+            actions.push(Action::Submit);
+        }
+    }
+
+    fn push_leader_actions(state: &State, actions: &mut Vec<Action>) {
         if state.leader.proposal.is_none() {
             actions.push(Action::Decide);
             if state.remaining_faults.stalls > 0 {
@@ -170,6 +186,11 @@ impl Fleet {
             Action::RequestNextImage => {
                 state.requested += 1;
                 state.deleting = self.setup.recreates;
+            }
+            Action::Relabel(number) => state.user.relabeled = Some(number),
+            Action::Submit => {
+                let Some(target) = user::possible_action(self, state) else { return false };
+                state.user.action = Some(target);
             }
             Action::Decide if self.has_bug(Bug::ActsBeforeCommit) => {
                 let decided = leader::propose(self, state);
