@@ -10,7 +10,7 @@ use crate::simulation::metrics::{canaries, configured, unconfigured};
 
 impl Simulation {
     /// Receives an alert that started firing `seconds_ago`.
-    fn fire_alert(&mut self, fingerprint: &str, labels: &[(&str, &str)], seconds_ago: i64) {
+    pub fn fire_alert(&mut self, fingerprint: &str, labels: &[(&str, &str)], seconds_ago: i64) {
         let labels: BTreeMap<_, _> = labels.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let starts_at = self.now - seconds_ago * 1000;
         let alert = ReceivedAlert { labels, starts_at, ended_at: None, received_at: self.now };

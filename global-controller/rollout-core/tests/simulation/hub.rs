@@ -1,7 +1,7 @@
 //! Simulates a hub that is restored from an older backup.
 
 use crds::Scopes;
-use rollout_core::{HubInfo, HubMember, HubRestore, Millis, SpecHash, detect_hub_restore};
+use rollout_core::{Dependencies, HubInfo, HubMember, HubRestore, Millis, SpecHash, detect_hub_restore};
 
 use super::{Simulation, Spec};
 
@@ -18,13 +18,15 @@ pub struct Hub {
     pub restored: Option<(Millis, String)>,
     /// The hub as a member that contains the rollout's objects.
     pub member: Option<HubMember>,
+    /// The state of the rollouts in `dependsOn`.
+    pub dependencies: Dependencies,
 }
 
 impl Hub {
     pub fn facts(&self) -> HubInfo {
-        let Self { spec, gone, finalizer_released, replaced, accepted, restored, member } = self;
+        let Self { spec, gone, finalizer_released, replaced, accepted, restored, member, dependencies } = self;
         HubInfo {
-            dependencies: rollout_core::Dependencies::default(),
+            dependencies: dependencies.clone(),
             spec: (!gone).then(|| spec.clone()),
             finalizer_removed: *finalizer_released,
             replaced: *replaced,

@@ -17,6 +17,7 @@ mod render;
 mod replay;
 pub mod scenarios;
 mod spec;
+pub mod stages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

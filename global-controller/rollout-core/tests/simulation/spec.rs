@@ -6,6 +6,8 @@ use crds::ClusterScopeRollout;
 use rollout_core::{Problem, Rollout, validate};
 
 /// The fields that tests vary. The rest of the object is constant.
+// The flags are independent of each other.
+#[allow(clippy::struct_excessive_bools)]
 #[derive(Clone, Debug, Default)]
 pub struct Spec {
     pub targets: Vec<String>,
@@ -22,6 +24,12 @@ pub struct Spec {
     pub force_conflicts: bool,
     /// The steps as YAML, for example `[{setWeight: 10, pause: 300}]`.
     pub steps: String,
+    /// The field `stages` as YAML. Takes precedence over `steps` and `soak_seconds`.
+    pub stages: Option<String>,
+    /// Whether `onNewRevision` is `Queue`.
+    pub queue: bool,
+    /// The field `dependsOn` as YAML, for example `[{name: ledger}]`.
+    pub depends_on: Option<String>,
     /// The overrides as YAML, for example
     /// `[{clusterSelector: {matchLabels: {region: east}}, images: {app: 'east/shop:v2'}}]`.
     pub overrides: Option<String>,
@@ -121,6 +129,7 @@ spec:
         line("  revisionHistoryLimit", self.history_limit.map(|limit| limit.to_string()));
         line("  rollback", self.rollback.clone());
         line("  analysis", self.analysis.clone());
+        line("  dependsOn", self.depends_on.clone());
         line("  rolloutStrategy", Some(String::new()));
         line("    maxConcurrency", self.max_concurrency.clone());
         line("    order", self.order.clone());
@@ -130,9 +139,13 @@ spec:
         line("    maxUnreachable", self.max_unreachable.clone());
         line("    minReadySeconds", self.min_ready_seconds.map(|seconds| seconds.to_string()));
         line("    unhealthyGracePeriodSeconds", self.grace_period_seconds.map(|seconds| seconds.to_string()));
-        line("    canary", Some(String::new()));
-        line("      steps", Some(self.steps.clone()));
-        line("      soakSeconds", self.soak_seconds.map(|seconds| seconds.to_string()));
+        line("    onNewRevision", self.queue.then(|| "Queue".to_owned()));
+        line("    stages", self.stages.clone());
+        if self.stages.is_none() {
+            line("    canary", Some(String::new()));
+            line("      steps", Some(self.steps.clone()));
+            line("      soakSeconds", self.soak_seconds.map(|seconds| seconds.to_string()));
+        }
         text
     }
 }

@@ -1,0 +1,208 @@
+//! Rules 57 and 58: a user or the rollback window rolls back a run that has succeeded.
+
+use crds::ActionKind::{Abort, Retry, Rollback};
+use crds::RunOutcome::{RolledBack, Succeeded, Superseded};
+use crds::{Intent, Phase, Verdict};
+use rollout_core::{AlertKind, Reachability};
+
+use crate::simulation::metrics::{no_series, single_value};
+use crate::simulation::stages::{numbered, staged};
+use crate::simulation::{Simulation, events, images};
+
+const WINDOW: &str = "{window: 1m}";
+
+/// Returns a rollout with this `spec.rollback` in which v2 has succeeded, and v3 has just succeeded.
+fn succeeded(rollback: &str) -> Simulation {
+    let mut sim = staged("dev1 eu1", &[("dev", "soak: 30"), ("eu", "")]);
+    sim.set_analysis("{interval: 10, successRate: {}, alerts: {match: {alertname: Leak}}}");
+    sim.run_to_completion();
+    sim.edit(|spec| (spec.image, spec.rollback) = (Some("v3".to_owned()), Some(rollback.to_owned())));
+    sim.run_for(30);
+    sim.assert_fleet("done", "v3 v3");
+    sim
+}
+
+/// Starts a run that observes dev1, and holds before its first change until a member joins the stage `us`.
+fn start_observing(sim: &mut Simulation, tag: &str) {
+    sim.set_stages(&[("dev", "soak: 30"), ("eu", ""), ("us", "")]);
+    sim.release_image(tag);
+    assert_eq!((sim.reason(), sim.assignments["dev1"].spec.intent), ("StageEmpty", Intent::Observe));
+}
+
+#[test]
+fn rule_57_rollback_quarantines_the_revision_and_accepts_the_one_before() {
+    let mut sim = succeeded("{}");
+    sim.assert_rejected(Rollback, "v2");
+    sim.edit(|spec| spec.paused = true);
+    let lines = sim.apply_action(Rollback, "v3");
+    sim.assert_fleet("Quarantined", "v2 v2");
+    assert_eq!((events(&lines, "RollbackStarted").len(), events(&lines, "RolledBack").len()), (1, 1));
+    assert_eq!((sim.phase(), sim.run_outcomes()), (Phase::RolledBack, vec![Succeeded, RolledBack]));
+    assert_eq!(sim.status.accepted_revision, Some(sim.revision_of("v2")));
+    sim.assert_rejected(Rollback, "v2");
+    sim.edit(|spec| spec.paused = false);
+    sim.release_image("v2");
+    sim.assert_fleet("done", "v2 v2");
+    sim.assert_rejected(Rollback, "v2");
+}
+
+#[test]
+fn rule_57_first_run_of_a_large_fleet_returns_each_member_to_its_own_state() {
+    let mut sim = staged(&format!("{} {}", numbered("dev", 40), numbered("eu", 60)), &[("dev", ""), ("eu", "")]);
+    sim.agents.get_mut("eu60").unwrap().live_images = Some(images("v0"));
+    sim.settle();
+    sim.apply_action(Rollback, "v2");
+    assert_eq!((sim.phase(), sim.count_running("v0"), sim.count_running("v1")), (Phase::RolledBack, 1, 99));
+    assert_eq!(sim.status.accepted_revision, None);
+}
+
+#[test]
+fn rule_57_joiners_and_unreachable_members_end_at_the_revision_accepted_before() {
+    let mut sim = succeeded("{}");
+    sim.edit(|spec| spec.history_limit = Some(1));
+    sim.join("dev2");
+    sim.settle();
+    sim.set_unreachable("eu1");
+    sim.apply_action(Rollback, "v3");
+    sim.assert_fleet("Quarantined", "v2 v2 v3");
+    sim.join("dev3");
+    sim.set_reachability("eu1", Reachability::Reachable);
+    sim.settle();
+    sim.assert_fleet("Quarantined", "v2 v2 v2 v2");
+}
+
+#[test]
+fn rule_57_rollback_supersedes_runs_that_have_only_observed() {
+    let mut sim = succeeded("{}");
+    start_observing(&mut sim, "v4");
+    start_observing(&mut sim, "v5");
+    sim.apply_action(Rollback, "v3");
+    sim.assert_fleet("StageEmpty", "v2 v2");
+    assert_eq!(sim.run_outcomes(), [Succeeded, RolledBack, Superseded, Superseded, RolledBack]);
+    sim.join("us1");
+    sim.settle();
+    sim.assert_fleet("Soak", "v5 v2 v1");
+    sim.apply_action(Abort, "v5");
+    sim.assert_fleet("Quarantined", "v2 v2 v2");
+}
+
+#[test]
+fn rule_57_rollback_is_possible_after_aborting_a_run_that_has_only_observed() {
+    let mut sim = succeeded("{}");
+    start_observing(&mut sim, "v4");
+    sim.apply_action(Abort, "v4");
+    sim.apply_action(Rollback, "v3");
+    sim.assert_fleet("Quarantined", "v2 v2");
+}
+
+#[test]
+fn rule_57_first_change_of_the_next_run_ends_the_rollback_and_the_window() {
+    let mut sim = succeeded(WINDOW);
+    assert_eq!(events(&sim.release_image("v4"), "RollbackWindowEnded").len(), 1);
+    sim.assert_rejected(Rollback, "v3");
+    sim.degrade("eu1");
+    sim.run_for(20);
+    sim.assert_fleet("Soak", "v4 v3");
+}
+
+#[test]
+fn rule_58_failed_series_or_alert_rolls_back_the_fleet_regardless_of_scope() {
+    let mut sim = succeeded("{window: 1m, scope: Member}");
+    sim.run_for(20);
+    assert_eq!((sim.phase(), sim.condition("Ready").status), (Phase::Succeeded, Some(true)));
+    let mut alerted = sim.clone();
+    alerted.fire_alert("1", &[("alertname", "Leak"), ("cluster", "dev1")], 0);
+    alerted.settle();
+    alerted.assert_fleet("Quarantined", "v2 v2");
+    sim.degrade("dev1");
+    sim.run_for(10);
+    sim.assert_fleet("Quarantined", "v2 v2");
+}
+
+#[test]
+fn rule_58_window_measures_through_changes_to_the_fleet_the_spec_and_the_store() {
+    let assert_rolls_back = |member: &str, case: &str, change: fn(&mut Simulation)| {
+        let mut sim = succeeded(WINDOW);
+        change(&mut sim);
+        sim.run_for(10);
+        assert_eq!(sim.count_running("v3"), sim.agents.len(), "{case}");
+        sim.degrade(member);
+        sim.run_for(10);
+        assert_eq!(sim.count_running("v2"), sim.agents.len(), "{case}");
+    };
+    assert_rolls_back("dev1", "unhealthy", |sim| sim.agents.get_mut("dev1").unwrap().never_healthy = true);
+    assert_rolls_back("us1", "joiner", |sim| sim.join("us1"));
+    assert_rolls_back("dev1", "observed", |sim| start_observing(sim, "v4"));
+    assert_rolls_back("dev1", "invalid spec", |sim| sim.set_stages(&[("unmatched", "")]));
+    assert_rolls_back("eu1", "store loss", |sim| drop(sim.lose_and_adopt()));
+}
+
+#[test]
+fn rule_58_stage_is_measured_with_its_own_queries_failure_limit_and_range() {
+    let own = "soak: 2m, analysis: {interval: 10, failureLimit: 1, metrics: [{name: lag, query: 'lag{c=\"{{cluster}}\"}[{{window}}]', condition: value < 1}]}";
+    let mut sim = staged("dev1 eu1", &[("dev", own), ("eu", "")]);
+    sim.set_analysis("{interval: 10}");
+    sim.edit(|spec| spec.rollback = Some("{window: 24h}".to_owned()));
+    assert_eq!(events(&sim.run_for(120), "RollbackWindowStarted").len(), 1);
+    sim.advance(5 * 3600);
+    let requests = sim.due_measurements().requests;
+    let queries: Vec<_> = requests.iter().map(|request| request.queries[0].text.as_str()).collect();
+    assert_eq!(queries, ["lag{c=\"dev1\"}[120s]", "good{cluster=\"eu1\"}[60s]"]);
+    sim.stub_metric("lag", Some("dev1"), single_value(5.0));
+    sim.run_for(10);
+    sim.assert_fleet("done", "v2 v2");
+    sim.run_for(1);
+    sim.assert_fleet("Quarantined", "v1 v1");
+}
+
+#[test]
+fn rule_58_missing_data_never_rolls_back_and_the_window_ends_on_time() {
+    let mut sim = succeeded(WINDOW);
+    sim.stub_metric("success-rate", Some("dev1"), no_series());
+    sim.run_for(59);
+    assert_eq!(sim.status.gate.as_ref().unwrap().verdict, Some(Verdict::NoData));
+    assert_eq!(events(&sim.run_for(1), "RollbackWindowEnded").len(), 1);
+    assert!(!sim.state.is_measured() && !sim.state.watches_alerts());
+    sim.apply_action(Rollback, "v3");
+}
+
+#[test]
+fn rule_58_manual_mode_reports_until_a_user_acts_or_the_window_ends() {
+    let mut sim = succeeded("{window: 1m, mode: Manual}");
+    sim.degrade("dev1");
+    sim.run_for(10);
+    sim.stubbed_results.clear();
+    sim.run_for(20);
+    sim.assert_fleet("DegradedAfterSuccess", "v3 v3");
+    assert_eq!((sim.phase(), sim.alert(AlertKind::GateFailed).until), (Phase::Succeeded, None));
+    for (action, reason, tags) in [(Rollback, "Quarantined", "v2 v2"), (Retry, "done", "v3 v3")] {
+        let mut sim = sim.clone();
+        sim.apply_action(action, "v3");
+        sim.assert_fleet(reason, tags);
+    }
+    sim.run_for(30);
+    sim.assert_fleet("done", "v3 v3");
+}
+
+#[test]
+fn rule_58_only_a_user_uninstalls_the_first_revision_of_manifests() {
+    let manifests =
+        |name: &str| format!("[{{apiVersion: v1, kind: ConfigMap, metadata: {{namespace: shop, name: {name}}}}}]");
+    let mut sim = staged("dev1", &[("dev", "soak: 30")]);
+    sim.set_analysis("{alerts: {match: {alertname: Leak}}}");
+    sim.edit(|spec| spec.rollback = Some(WINDOW.to_owned()));
+    let mut release_and_alert = |name: &str| {
+        sim.edit(|spec| spec.manifests = Some(manifests(name)));
+        sim.run_for(31);
+        assert_eq!(sim.reason(), "done");
+        sim.fire_alert(name, &[("alertname", "Leak"), ("cluster", "dev1")], 0);
+        sim.run_for(1);
+        sim.clone()
+    };
+    let (mut first, second) = (release_and_alert("a"), release_and_alert("b"));
+    assert_eq!((first.reason(), second.reason()), ("DegradedAfterSuccess", "Quarantined"));
+    assert_eq!(second.agents["dev1"].objects, first.agents["dev1"].objects);
+    first.submit_action(Rollback);
+    first.settle();
+    assert_eq!((first.phase(), first.agents["dev1"].objects.as_str()), (Phase::RolledBack, ""));
+}
