@@ -175,6 +175,7 @@ fn recover_last_success(header: &mut Header, run: &Run, status: &ClusterScopeRol
     let rollback = status.rollback.as_ref().filter(|_| run.phase == RunPhase::Succeeded);
     header.last_success = rollback.map(|rollback| LastSuccess {
         previous_revision: rollback.previous_revision.clone(),
+        accepted_at: run.finished_at.unwrap_or_default(),
         previous_settled_run: run.number - 1,
         ..LastSuccess::default()
     });

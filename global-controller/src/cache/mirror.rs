@@ -39,10 +39,11 @@ pub(crate) struct StoredRollout {
 }
 
 impl StoredRollout {
-    /// Returns the generation at which the accepted revision's run started, or 0 if it is unknown.
+    /// Returns the generation at which the accepted revision first ran, or 0 if it is unknown. A return to an earlier
+    /// revision therefore does not count as a later one.
     pub fn accepted_generation(&self) -> i64 {
         let accepted = self.state.header.accepted_revision.as_ref();
-        accepted.and_then(|revision| self.state.history.last_success(revision)).map_or(0, |run| run.generation)
+        self.state.history.runs.iter().find(|run| Some(&run.revision) == accepted).map_or(0, |run| run.generation)
     }
 
     /// Changes the state, and returns notifications for the rollout and, if they are affected, for its dependents.

@@ -159,7 +159,7 @@ fn mark_succeeded(draft: &mut Draft<'_>) {
     let partial = format::partial_suffix(&latest.partial_members(records));
     let Some(run) = draft.active_run_mut() else { return };
     (run.phase, run.step) = (RunPhase::Succeeded, run.strategy.steps.len());
-    let (passed, is_extending) = (run.succeeded_stages(), run.extending);
+    let passed = run.succeeded_stages();
     run.finished_at = Some(now);
     let (number, revision, changed_any_member) =
         (run.number, run.revision.clone(), run.changed_members || run.failures() > 0);
@@ -182,15 +182,15 @@ fn mark_succeeded(draft: &mut Draft<'_>) {
     let header = &mut draft.state.header;
     let success = LastSuccess {
         run: None,
+        accepted_at: now,
         previous_revision: header.accepted_revision.replace(revision),
         previous_stages: std::mem::replace(&mut header.accepted_stages, passed),
         previous_settled_run: std::mem::replace(&mut header.settled_run, number),
     };
-    header.last_success = if is_extending {
-        header.last_success.take().map(|extended| LastSuccess { run: None, ..extended })
+    header.last_success = if success.previous_revision == header.accepted_revision {
+        header.last_success.take().map(|confirmed| LastSuccess { run: None, ..confirmed })
     } else {
-        // After a run that confirmed the accepted revision, that revision is also the previous state of most members.
-        (success.previous_revision != header.accepted_revision).then_some(success)
+        Some(success)
     };
     header.superseded_runs = 0;
     draft.emit_event(EventKind::Normal, reason, &message);

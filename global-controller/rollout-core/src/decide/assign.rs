@@ -156,7 +156,7 @@ fn assign_apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, stage: usi
         if let Some(domains) = &mut domains {
             domains.reserve(draft, name);
         }
-        if run.is_progressing() && !run.extending {
+        if run.is_progressing() && !run.extending && !run.restoring {
             late_rollback::forget_last_success(draft, name);
         }
         let is_changed = !draft.inputs.runs_revision(run, name, &observed.images);

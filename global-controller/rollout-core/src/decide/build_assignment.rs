@@ -20,8 +20,11 @@ use crate::{AssignmentPolicy, MemberPhase, Outage, Reachability, Run, UpdateStat
 pub(super) fn observe(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
     let policy = run.observe_policy();
     let accepted_hash = accepted_hash(draft, name);
+    let keeps_previous = draft.state.success_confirmed_by(run).is_some();
     draft.update_record(kind, name, |record| {
-        record.accepted_hash = accepted_hash;
+        if !keeps_previous {
+            record.accepted_hash = accepted_hash;
+        }
         record.phase = MemberPhase::Observing;
         record.policy = policy;
         if record.updated == UpdateStatus::Maybe {

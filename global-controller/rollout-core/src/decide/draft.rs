@@ -249,9 +249,7 @@ impl<'a> Draft<'a> {
     pub fn update_record(&mut self, kind: CampaignKind, member: &str, change: impl FnOnce(&mut MemberRecord)) {
         let (header, run) = (&self.state.header, self.run(kind));
         let number = run.map_or(header.runs_started, |run| run.number);
-        // The catch-up after an extending run changes nothing on most members, so they keep their previous state.
-        let is_extended = run.is_some_and(|run| run.extending && run.phase == RunPhase::Succeeded);
-        let success = header.last_success.as_ref().filter(|_| is_extended);
+        let success = run.and_then(|run| self.state.success_confirmed_by(run));
         let settled_run = success.map_or(header.settled_run, |success| success.previous_settled_run);
         let mut record = self.state.members.get(member).cloned().unwrap_or_else(|| MemberRecord::new(number));
         record.enter_run(number, settled_run);

@@ -13,14 +13,14 @@ use crate::{Campaign, FailureCause, Rollout, Run, RunFailure, RunPhase};
 
 /// Opens the rollback window of the latest run, or adapts its length to the spec of the same revision.
 pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
-    let (now, can_roll_back) = (draft.inputs.now, draft.state.header.last_success.is_some());
+    let Some(accepted_at) = draft.state.header.last_success.as_ref().map(|success| success.accepted_at) else { return };
+    let now = draft.inputs.now;
     let revision = rollout.payload.as_ref().map(|payload| &payload.revision);
-    let follows_spec =
-        |run: &&mut Run| can_roll_back && run.phase == RunPhase::Succeeded && Some(&run.revision) == revision;
+    let follows_spec = |run: &&mut Run| run.phase == RunPhase::Succeeded && Some(&run.revision) == revision;
     let Some(run) = draft.run_mut(CampaignKind::Latest).filter(follows_spec) else { return };
     // An expedited run can succeed before its first measurement.
     let skipped_seconds = if run.expedited_by.is_some() { run.pipeline.longest_pause() } else { 0 };
-    let ends_at = run.finished_at.unwrap_or(now) + i64::from(rollout.window_seconds.max(skipped_seconds)) * 1000;
+    let ends_at = accepted_at + i64::from(rollout.window_seconds.max(skipped_seconds)) * 1000;
     if let Some(open) = &mut run.gating.window_ends_at {
         *open = ends_at;
     } else if ends_at > now {
@@ -82,7 +82,7 @@ pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure
     failures::stop_and_quarantine(draft, RunPhase::RollingBack);
     (draft.has_more, draft.needs_replan) = (true, true);
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return String::new() };
-    (run.finished_at, run.gating.window_ends_at) = (None, None);
+    (run.finished_at, run.gating.window_ends_at, run.restoring) = (None, None, false);
     let message = format::truncate_middle(cause, format::MAX_MESSAGE_CHARS / 2);
     run.failure = RunFailure { after_success: true, message, ..failure };
     let effect = format!(
@@ -102,6 +102,12 @@ pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure
 fn reinstate_run(draft: &mut Draft<'_>, run: Run) {
     let number = draft.state.header.runs_started + 1;
     let generation = draft.state.history.last_success(&run.revision).map_or(0, |entry| entry.generation);
+    // The superseded run starts again after the rollback.
+    if let Some(expedited) =
+        draft.active_run().and_then(|next| Some((next.revision.clone(), next.expedited_by.clone()?)))
+    {
+        draft.state.header.expedited = Some(expedited);
+    }
     let run = Run { number, started_at: draft.inputs.now, ..run };
     start::replace_latest(draft, Campaign::new(run, draft.state.planned_members().to_vec()), generation);
 }

@@ -60,6 +60,10 @@ pub(super) fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: 
     if let Some(unsettled) = draft.state.run().filter(|run| run.number > draft.state.header.settled_run) {
         run.orphaned_clusters.clone_from(&unsettled.orphaned_clusters);
     }
+    if draft.active_run().is_some_and(|superseded| draft.state.success_confirmed_by(superseded).is_some()) {
+        // That run changed nothing, so the new run must not roll back to the previous states that it kept.
+        draft.state.header.settled_run = draft.state.header.runs_started;
+    }
     run.expedited_by = draft.state.header.expedited.take().map(|(_, user)| user);
     record_superseded_run(draft, run);
     let (number, revision, total) = (run.number, run.revision.short(), format::clusters(campaign.members.len()));

@@ -121,6 +121,8 @@ pub struct Header {
 pub struct LastSuccess {
     /// The run, once a later run has started. Until then it is the latest run.
     pub run: Option<Box<Run>>,
+    /// The time at which the revision was accepted, from which its rollback window counts.
+    pub accepted_at: Millis,
     /// The revision that was accepted before.
     pub previous_revision: Option<Revision>,
     /// The named stages in which that revision had succeeded.
@@ -196,6 +198,12 @@ impl RolloutState {
     /// Returns the successful run that can still be rolled back (rule 57).
     pub(crate) fn successful_run(&self) -> Option<&Run> {
         self.header.last_success.as_ref()?.run.as_deref().or(self.run())
+    }
+
+    /// Returns the last success if `run` only confirms its revision. Members then keep the previous state of that
+    /// success, so that it can still be rolled back.
+    pub(crate) fn success_confirmed_by(&self, run: &Run) -> Option<&LastSuccess> {
+        self.header.last_success.as_ref().filter(|_| run.is_restoring() || run.phase == RunPhase::Succeeded)
     }
 
     /// Returns the successful run while its rollback window is open (rule 58).

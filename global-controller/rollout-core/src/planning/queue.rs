@@ -44,7 +44,9 @@ impl RolloutState {
         let is_usable = inputs.recovery.as_ref().is_none_or(|recovery| recovery.epoch == self.header.epoch)
             && !run.pipeline.stages.is_empty()
             && run.has_complete_payload();
-        (is_usable && !is_expedited && !self.is_revert(revision)).then_some(run)
+        // The corrected stages usually arrive together with a new payload.
+        let cannot_start = !run.has_assigned && run.empty_stage().is_some();
+        (is_usable && !cannot_start && !is_expedited && !self.is_revert(revision)).then_some(run)
     }
 
     /// Returns a warning if several runs in a row were superseded before they reached all members.

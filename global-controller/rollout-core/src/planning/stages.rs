@@ -19,8 +19,10 @@ impl Run {
         let (mut kept, mut removed) = (Vec::new(), Vec::new());
         let (mut lost_any_approval, mut lost_preceding_approval) = (false, false);
         for mut stage in std::mem::take(&mut self.stages) {
-            if pipeline.stage(&stage.name).is_some() {
-                if stage.phase == StagePhase::Pending && std::mem::take(&mut lost_preceding_approval) {
+            if let Some(spec) = pipeline.stage(&stage.name) {
+                if stage.phase == StagePhase::Pending && lost_preceding_approval {
+                    // An optional stage may be skipped together with the approval.
+                    lost_preceding_approval = spec.optional;
                     stage.add_approvals([Weight::ZERO]);
                 }
                 kept.push(stage);
@@ -123,7 +125,9 @@ impl Run {
         let stage = self.stage_at(index);
         let is_required = self.pipeline.stage(&stage.name).is_some_and(|spec| !spec.optional)
             && matches!(stage.phase, StagePhase::Pending | StagePhase::Progressing)
-            && !(self.restoring || self.extending);
+            && !(self.restoring || self.extending)
+// The members of a renamed stage stay under its old name.
+&& self.stages.len() == self.pipeline.stages.len();
         is_required
             && (!self.stages.iter().any(StageProgress::has_succeeded) || !self.pending_approvals_of(index).is_empty())
     }

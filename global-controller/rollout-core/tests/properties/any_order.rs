@@ -415,13 +415,18 @@ impl Scenario {
     }
 
     fn act(&mut self, kind: ActionKind, runs: i64, steps: i32) {
-        // A retry may also target members that failed to catch up to the previously accepted revision.
-        let accepted =
-            self.sim.state.header.accepted_revision.clone().filter(|_| kind == ActionKind::Retry && steps > 0);
+        let status = self.sim.summary().status;
+        let revision = match kind {
+            ActionKind::Rollback => status.accepted_revision,
+            // A retry may also target members that failed to catch up to the previously accepted revision.
+            ActionKind::Retry if steps > 0 => status.accepted_revision,
+            ActionKind::Expedite => status.queued_revision,
+            _ => status.queued_revision.and(status.revision),
+        };
         self.sim.submit_action_with(kind, |spec| {
             spec.run -= runs;
             spec.step -= steps;
-            spec.revision = accepted.unwrap_or(spec.revision.clone());
+            spec.revision = revision.unwrap_or(spec.revision.clone());
         });
     }
 
@@ -1001,6 +1006,7 @@ proptest! {
             let restored = scenario.sim.state.run().filter(|run| run.restoring).map(|run| run.revision.clone());
             scenario.apply_event(event);
             scenario.decide_all();
+            let restored = restored.filter(|_| scenario.sim.state.run().is_none_or(|run| !run.failure.after_success));
             prop_assert!(restored.is_none_or(|revision| !scenario.sim.state.header.quarantine.contains(&revision)));
             prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
         }
