@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+6210f6fd
+    rollout.example.com/release: 0.1.0+13f87d88
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -194,7 +194,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                      rule: type(self) == int || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+                      rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
                   maxPause:
                     default: 0
                     description: |-
@@ -208,7 +208,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                      rule: type(self) == int || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                   metrics:
                     description: Additional metrics, each with a success condition. All of them must pass. At most 16.
                     items:
@@ -772,7 +772,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                      rule: type(self) == int || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                 type: object
               rolloutStrategy:
                 description: How the change progresses across the clusters.
@@ -815,7 +815,7 @@ spec:
                               x-kubernetes-int-or-string: true
                               x-kubernetes-validations:
                               - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                                rule: type(self) == int || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                                rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                             setWeight:
                               description: |-
                                 The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
@@ -1097,7 +1097,7 @@ spec:
                               x-kubernetes-int-or-string: true
                               x-kubernetes-validations:
                               - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                                rule: type(self) == int || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+                                rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
                             maxPause:
                               default: 0
                               description: |-
@@ -1111,7 +1111,7 @@ spec:
                               x-kubernetes-int-or-string: true
                               x-kubernetes-validations:
                               - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                                rule: type(self) == int || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                                rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                             metrics:
                               description: Additional metrics, each with a success condition. All of them must pass. At most 16.
                               items:
@@ -1387,7 +1387,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                            rule: type(self) == int || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                            rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                         steps:
                           description: |-
                             The steps within the stage. setWeight is a percentage of the stage's clusters and must not decrease from one
@@ -1413,7 +1413,7 @@ spec:
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
                                 - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                                  rule: type(self) == int || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                                  rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                               setWeight:
                                 description: |-
                                   The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
@@ -1459,7 +1459,7 @@ spec:
                       - fieldPath: .soak
                         message: a stage with its own analysis requires a soak or a step with a pause, during which the analysis is measured
                         reason: FieldValueRequired
-                        rule: '!has(self.analysis) || (has(self.soak) && (type(self.soak) == int ? self.soak > 0 : duration(self.soak) > duration(''0s''))) || (has(self.steps) && self.steps.exists(step, has(step.pause) && (type(step.pause) == int ? step.pause > 0 : duration(step.pause) > duration(''0s''))))'
+                        rule: '!has(self.analysis) || (has(self.soak) && (type(self.soak) in [int] ? self.soak > 0 : duration(self.soak) > duration(''0s''))) || (has(self.steps) && self.steps.exists(step, has(step.pause) && (type(step.pause) in [int] ? step.pause > 0 : duration(step.pause) > duration(''0s''))))'
                     maxItems: 16
                     minItems: 1
                     type: array

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+ed4cacb7
+    rollout.example.com/release: 0.1.0+13f87d88
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -21,6 +21,10 @@ spec:
     - description: Current phase of the rollout
       jsonPath: .status.phase
       name: Phase
+      type: string
+    - description: Name of the current stage
+      jsonPath: .status.stage
+      name: Stage
       type: string
     - description: Current step and total number of steps, including any implicit final step
       jsonPath: .status.stepSummary
@@ -41,6 +45,11 @@ spec:
     - description: Hash of the payload
       jsonPath: .status.revision
       name: Revision
+      priority: 1
+      type: string
+    - description: Revision that starts after the current run
+      jsonPath: .status.queuedRevision
+      name: Queued
       priority: 1
       type: string
     - description: Details about why the rollout is waiting
@@ -176,21 +185,30 @@ spec:
                   interval:
                     default: 30
                     description: |-
-                      The time between measurements of a metric, in seconds. A final measurement is always taken at the end of the
-                      pause. 5 to 3600. Defaults to 30.
-                    format: int64
+                      The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
+                      always taken at the end of the pause. 5s to 1h. Defaults to 30s.
                     maximum: 3600.0
                     minimum: 5.0
-                    type: integer
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
                   maxPause:
                     default: 0
                     description: |-
-                      How long the run may keep measuring with insufficient data before it is reported as on hold, in seconds from the
-                      start of the pause. 0 to 2592000 (30 days). Defaults to 0, so the run is on hold as soon as the pause ends.
-                    format: int64
+                      How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
+                      the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+                      soon as the pause ends.
                     maximum: 2592000.0
                     minimum: 0.0
-                    type: integer
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                   metrics:
                     description: Additional metrics, each with a success condition. All of them must pass. At most 16.
                     items:
@@ -418,6 +436,28 @@ spec:
                 - message: 'clusterSelector must not be empty; to select all clusters, use matchExpressions: [{key: rollout.example.com/member, operator: Exists}]'
                   reason: FieldValueInvalid
                   rule: (has(self.matchLabels) && size(self.matchLabels) > 0) || (has(self.matchExpressions) && size(self.matchExpressions) > 0)
+              dependsOn:
+                description: |-
+                  The rollouts that must succeed first. A run starts only when each of them has succeeded with the revision that it
+                  had when this payload was set, or with a later one. A dependency never delays a rollback or a return to the
+                  accepted revision. At most 16.
+                items:
+                  description: A reference to a rollout that must succeed first.
+                  properties:
+                    name:
+                      description: The metadata.name of the ClusterScopeRollout.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               enforce:
                 description: |-
                   Whether drift is repaired after the rollout has Succeeded, by reapplying images that another field manager has
@@ -719,12 +759,27 @@ spec:
                     - Fleet
                     - Member
                     type: string
+                  window:
+                    description: |-
+                      How long the analysis continues after a run has succeeded, as seconds or a string such as 90s, 15m or 24h. A
+                      failed query or a matching alert in that time rolls back every cluster and quarantines the revision. With mode
+                      Manual, and for the first revision of manifests, the failure is only reported. The window ends early when the next
+                      run changes a cluster. At most 720h. Defaults to 0, so the analysis ends with the run.
+                    maximum: 2592000.0
+                    minimum: 0.0
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                 type: object
               rolloutStrategy:
                 description: How the change progresses across the clusters.
                 properties:
                   canary:
-                    description: The canary steps and the final soak.
+                    description: The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
+                    nullable: true
                     properties:
                       soakSeconds:
                         description: |-
@@ -751,13 +806,16 @@ spec:
                               type: string
                             pause:
                               description: |-
-                                The time to wait after all clusters in the step are healthy, in seconds. 0 to 2592000 (30 days). Defaults to 0,
-                                so the run continues as soon as they are healthy.
-                              format: int64
+                                The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
+                                most 720h. Defaults to 0, so the run continues as soon as they are healthy.
                               maximum: 2592000.0
                               minimum: 0.0
                               nullable: true
-                              type: integer
+                              pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                              x-kubernetes-int-or-string: true
+                              x-kubernetes-validations:
+                              - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                             setWeight:
                               description: |-
                                 The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
@@ -796,7 +854,7 @@ spec:
                     description: |-
                       The maximum number of clusters that can be updating (assigned but not yet healthy) at the same time. The value
                       is an absolute number of at least 1, or a percentage of the clusters planned up to the current step, rounded up.
-                      Defaults to "10%".
+                      With stages, it is the default for each stage. Defaults to "10%".
                     maximum: 100000.0
                     minimum: 1.0
                     nullable: true
@@ -808,7 +866,8 @@ spec:
                       The maximum number of clusters that can fail without failing the run. A failed cluster is rolled back
                       individually and immediately. If more clusters fail than this, or no cluster is healthy, every updated cluster
                       is rolled back. The value is an absolute number, or a percentage of the clusters planned up to the current step,
-                      rounded down. Defaults to 0, so the first failure rolls back the run.
+                      rounded down. With stages, it is the default for each stage, and each stage counts its own failures. Defaults to
+                      0, so the first failure rolls back the run.
                     maximum: 100000.0
                     minimum: 0.0
                     nullable: true
@@ -836,6 +895,17 @@ spec:
                     maximum: 86399.0
                     minimum: 0.0
                     type: integer
+                  onNewRevision:
+                    default: Supersede
+                    description: |-
+                      What happens when the payload changes during a run. Supersede: a new run replaces the current one and starts
+                      from the first stage. Queue: the current run finishes with the strategy and analysis that it had when the payload
+                      changed, and then the newest payload starts. Use Queue if releases are more frequent than a run is long. A return
+                      to the accepted revision is never queued. Defaults to Supersede.
+                    enum:
+                    - Supersede
+                    - Queue
+                    type: string
                   order:
                     description: |-
                       The order in which clusters are updated, and how updates are spread across failure domains such as regions. By
@@ -893,6 +963,511 @@ spec:
                     maximum: 86400.0
                     minimum: 1.0
                     type: integer
+                  stages:
+                    description: |-
+                      The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
+                      stage that matches it. Selected clusters that match no stage form an implicit last stage named unmatched. A
+                      failure in any stage rolls back all stages. Mutually exclusive with canary. 1 to 16 stages, at most 32 KiB as
+                      JSON.
+                    items:
+                      description: A group of clusters that is updated after the previous stage has succeeded.
+                      properties:
+                        analysis:
+                          description: |-
+                            The analysis for the clusters of this stage, which replaces spec.analysis. Requires a soak or a step with a
+                            pause. Defaults to spec.analysis.
+                          nullable: true
+                          properties:
+                            alerts:
+                              description: Alerts that fail the gate while they are firing. By default, alerts are ignored.
+                              nullable: true
+                              properties:
+                                clusterLabel:
+                                  default: cluster
+                                  description: The alert label that holds the cluster name. 1 to 128 letters, digits and underscores. Defaults to "cluster".
+                                  maxLength: 128
+                                  minLength: 1
+                                  pattern: ^[a-zA-Z_][a-zA-Z0-9_]*$
+                                  type: string
+                                match:
+                                  additionalProperties:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  description: |-
+                                    The labels that an alert must have, with exact values, for example {severity: critical}. A matching alert
+                                    applies if its clusterLabel names an updated cluster and it started firing after that cluster was assigned the
+                                    revision, or if its rollout label names this rollout and it started firing after the run started. Such an alert
+                                    fails the gate at any point in the run, regardless of failureLimit. 1 to 16 entries.
+                                  maxProperties: 16
+                                  minProperties: 1
+                                  type: object
+                                watchdog:
+                                  description: |-
+                                    An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
+                                    as healthy.
+                                  nullable: true
+                                  properties:
+                                    alertname:
+                                      default: Watchdog
+                                      description: The value of the alert's alertname label. 1 to 128 characters. Defaults to "Watchdog".
+                                      maxLength: 128
+                                      minLength: 1
+                                      type: string
+                                    silentSeconds:
+                                      default: 300
+                                      description: |-
+                                        The time without a notification after which the alert is considered missing, in seconds. Must be greater than
+                                        Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
+                                      format: int64
+                                      maximum: 86400.0
+                                      minimum: 30.0
+                                      type: integer
+                                  type: object
+                              required:
+                              - match
+                              type: object
+                            background:
+                              default: false
+                              description: |-
+                                Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
+                                run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
+                                starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
+                                pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
+                              type: boolean
+                            compare:
+                              description: |-
+                                Compares the success rate of the updated clusters with that of a control group over the same period. A revision
+                                that lowers the success rate fails even if it stays above the minimum. A degradation that affects both groups
+                                puts the run on hold instead of rolling it back. Setting compare also enables successRate, whose queries it
+                                uses.
+                              nullable: true
+                              properties:
+                                maxDrop:
+                                  description: |-
+                                    The maximum drop in the success rate of the updated clusters relative to the control group, in percentage
+                                    points. For example, "0.3%" allows 99.6% if the control group is at 99.9%. The gate fails if the drop is
+                                    significantly larger. A revision whose true drop equals maxDrop fails at most 5% of pauses, regardless of the
+                                    number of measurements. From "0%" to "100%" with up to four decimal places.
+                                  maxLength: 9
+                                  pattern: ^(100(\.0{1,4})?|[0-9]{1,2}(\.[0-9]{1,4})?)%$
+                                  type: string
+                                with:
+                                  description: |-
+                                    The control group. NotYetUpdated: the planned clusters that this run has not reached and that still run their
+                                    previous state. Once all clusters are updated, the comparison is skipped, and status.gate reports this.
+                                  enum:
+                                  - NotYetUpdated
+                                  type: string
+                              required:
+                              - maxDrop
+                              - with
+                              type: object
+                            failureLimit:
+                              default: 0
+                              description: |-
+                                The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
+                                metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
+                                Defaults to 0, so the first failed measurement fails the gate.
+                              format: int64
+                              maximum: 1000.0
+                              minimum: 0.0
+                              type: integer
+                            from:
+                              default: Hub
+                              description: |-
+                                The component that queries Prometheus. Hub: the controller. Member: the agent of each updated cluster queries
+                                its local Prometheus (the agent's --prometheus-url); use this when the hub cannot reach a Prometheus that has
+                                the clusters' metrics. With Member, every query is measured per cluster, prometheus and compare must be unset,
+                                and successRate requires good and total, because the default queries may select the cluster by a label that its
+                                local Prometheus does not have. Defaults to Hub.
+                              enum:
+                              - Hub
+                              - Member
+                              type: string
+                            interval:
+                              default: 30
+                              description: |-
+                                The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
+                                always taken at the end of the pause. 5s to 1h. Defaults to 30s.
+                              maximum: 3600.0
+                              minimum: 5.0
+                              nullable: true
+                              pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                              x-kubernetes-int-or-string: true
+                              x-kubernetes-validations:
+                              - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+                            maxPause:
+                              default: 0
+                              description: |-
+                                How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
+                                the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+                                soon as the pause ends.
+                              maximum: 2592000.0
+                              minimum: 0.0
+                              nullable: true
+                              pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                              x-kubernetes-int-or-string: true
+                              x-kubernetes-validations:
+                              - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                            metrics:
+                              description: Additional metrics, each with a success condition. All of them must pass. At most 16.
+                              items:
+                                description: A custom metric and its success condition.
+                                properties:
+                                  condition:
+                                    description: |-
+                                      The condition that the query result must meet, for example "value < 0.25" or "max <= 3 && count >= 2". `value`
+                                      is the value of the only series; if there are several series, the measurement is inconclusive. `min`, `max`,
+                                      `sum`, `avg` and `count` aggregate over all series. Compare them with a number using <, <=, >, >=, == or !=, and
+                                      combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  name:
+                                    description: |-
+                                      The name of the metric, used in messages. Must be a DNS label. "success-rate" and "success-rate-drop" are
+                                      reserved.
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+                                      reason: FieldValueInvalid
+                                      rule: '!(self in [''success-rate'', ''success-rate-drop''])'
+                                  query:
+                                    description: |-
+                                      A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
+                                      `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. A
+                                      cluster without a value for the label holds the run before it is updated. A selector with an offset, such as
+                                      `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
+                                    maxLength: 2048
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - condition
+                                - name
+                                - query
+                                type: object
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-map-keys:
+                              - name
+                              x-kubernetes-list-type: map
+                            minSamples:
+                              default: 1
+                              description: |-
+                                The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
+                                effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                              format: int64
+                              maximum: 1000.0
+                              minimum: 1.0
+                              type: integer
+                            onNoData:
+                              default: Hold
+                              description: |-
+                                What to do when a pause ends and the latest measurement has no data, meaning no series or fewer requests than
+                                minRequests. Hold: the run waits and keeps measuring. Rollback: every updated cluster is rolled back. Query
+                                errors and timeouts always put the run on hold. Defaults to Hold.
+                              enum:
+                              - Hold
+                              - Rollback
+                              type: string
+                            prometheus:
+                              description: The Prometheus to query. Defaults to the first source in the controller's configuration.
+                              nullable: true
+                              properties:
+                                address:
+                                  description: |-
+                                    The base URL of a Prometheus, for example "https://prometheus.example.com:9090". It consists of an optional scheme
+                                    (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
+                                    parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
+                                    listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
+                                    the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+                                  maxLength: 512
+                                  minLength: 1
+                                  nullable: true
+                                  pattern: ^(https?://)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?(/[A-Za-z0-9._~:/-]*)?([?][!-"$-?A-~]*)?$
+                                  type: string
+                                source:
+                                  description: |-
+                                    The name of an entry in prometheus.sources of the controller's configuration, which holds the address and
+                                    credentials. If there is no such entry, the run does not start (reason SourceMissing).
+                                  maxLength: 63
+                                  minLength: 1
+                                  nullable: true
+                                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                                  type: string
+                              type: object
+                              x-kubernetes-validations:
+                              - fieldPath: .source
+                                message: exactly one of source or address must be set
+                                reason: FieldValueInvalid
+                                rule: has(self.source) != has(self.address)
+                            queryLanguage:
+                              description: The language of a gate's queries.
+                              enum:
+                              - PromQL
+                              - MetricsQL
+                              - Other
+                              nullable: true
+                              type: string
+                            successRate:
+                              description: |-
+                                The required request success rate. If neither successRate nor metrics is set, the controller's default gate
+                                applies (gates.successRate, at least 99.5% unless configured otherwise).
+                              nullable: true
+                              properties:
+                                confidence:
+                                  description: The confidence level for evaluating a success rate.
+                                  enum:
+                                  - 90%
+                                  - 95%
+                                  - 99%
+                                  nullable: true
+                                  type: string
+                                good:
+                                  description: |-
+                                    A PromQL query that counts the successful requests in the window and returns one series. These placeholders are
+                                    substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{revision}}`, `{{labels.KEY}}` (a label of the
+                                    MemberCluster) and `{{window}}` (the time since the cluster became healthy). Defaults to gates.successRate.good
+                                    of the controller's configuration.
+                                  maxLength: 2048
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                                minRequests:
+                                  description: |-
+                                    The minimum number of requests that a measurement needs; with fewer, it has no data. 1 to 1000000000. Defaults
+                                    to the controller's configured value, which is 100 unless overridden.
+                                  format: int64
+                                  maximum: 1000000000.0
+                                  minimum: 1.0
+                                  nullable: true
+                                  type: integer
+                                minimum:
+                                  description: |-
+                                    The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+                                    configured value, which is "99.5%" unless overridden.
+                                  maxLength: 9
+                                  nullable: true
+                                  pattern: ^(100(\.0{1,4})?|[0-9]{1,2}(\.[0-9]{1,4})?)%$
+                                  type: string
+                                total:
+                                  description: |-
+                                    A PromQL query that counts all requests in the same window and returns one series. Defaults to
+                                    gates.successRate.total of the controller's configuration.
+                                  maxLength: 2048
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                              type: object
+                              x-kubernetes-validations:
+                              - fieldPath: .good
+                                message: good and total must be set together; omit both to use the controller's default queries
+                                reason: FieldValueInvalid
+                                rule: has(self.good) == has(self.total)
+                          type: object
+                          x-kubernetes-validations:
+                          - fieldPath: .prometheus
+                            message: prometheus must not be set when from is Member; each agent queries its own --prometheus-url
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.from) && self.from == ''Member'' && has(self.prometheus))'
+                          - fieldPath: .compare
+                            message: compare must not be set when from is Member; it requires one Prometheus with metrics for both groups
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.from) && self.from == ''Member'' && has(self.compare))'
+                          - fieldPath: .from
+                            message: when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.metrics) && size(self.metrics) > 0))'
+                          - fieldPath: .background
+                            message: background requires metrics when compare is set, because successRate is then measured only during pauses
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+                        approvalBefore:
+                          description: Whether a step needs manual approval.
+                          enum:
+                          - Required
+                          nullable: true
+                          type: string
+                        clusterSelector:
+                          description: Matches the rollout's clusters by label, in addition to those in the stage's targetClusters.
+                          nullable: true
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements, all of which must match. At most 32.
+                              items:
+                                description: A requirement that relates a label key to a set of values.
+                                properties:
+                                  key:
+                                    description: The label key that the requirement applies to.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: 'The relationship between the label and the values: In, NotIn, Exists or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: The values for `In` and `NotIn`. Must be empty for the other operators. At most 64.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - message: values must be non-empty when operator is In or NotIn, and empty when operator is Exists or DoesNotExist
+                                  reason: FieldValueInvalid
+                                  rule: 'self.operator in [''In'', ''NotIn''] ? (has(self.values) && size(self.values) > 0) : (!has(self.values) || size(self.values) == 0)'
+                              maxItems: 32
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                              description: The labels that a cluster must have, with exact values. At most 32.
+                              maxProperties: 32
+                              type: object
+                          type: object
+                          x-kubernetes-validations:
+                          - message: 'clusterSelector must not be empty; to select all clusters, use matchExpressions: [{key: rollout.example.com/member, operator: Exists}]'
+                            reason: FieldValueInvalid
+                            rule: (has(self.matchLabels) && size(self.matchLabels) > 0) || (has(self.matchExpressions) && size(self.matchExpressions) > 0)
+                        maxConcurrency:
+                          description: |-
+                            The maximum number of the stage's clusters that can be updating at the same time. The value is an absolute
+                            number of at least 1, or a percentage of the stage's clusters up to the current step, rounded up. Defaults to
+                            rolloutStrategy.maxConcurrency.
+                          maximum: 100000.0
+                          minimum: 1.0
+                          nullable: true
+                          pattern: ^(100|[1-9][0-9]?)%$
+                          x-kubernetes-int-or-string: true
+                        maxFailures:
+                          description: |-
+                            The maximum number of the stage's clusters that can fail without failing the run. The value is an absolute
+                            number, or a percentage of the stage's clusters up to the current step, rounded down. Defaults to
+                            rolloutStrategy.maxFailures.
+                          maximum: 100000.0
+                          minimum: 0.0
+                          nullable: true
+                          pattern: ^(100|[1-9]?[0-9])%$
+                          x-kubernetes-int-or-string: true
+                        name:
+                          description: The name of the stage, as shown in the status, Events and metrics. A DNS label that is unique in the rollout.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        optional:
+                          description: |-
+                            Whether the stage is skipped if it has no clusters. If false, an empty stage puts the run on hold before any
+                            cluster is changed (reason StageEmpty). A skipped stage runs in full when it gains clusters. Defaults to false.
+                          type: boolean
+                        soak:
+                          description: |-
+                            The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
+                            such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps.
+                          maximum: 2592000.0
+                          minimum: 0.0
+                          nullable: true
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                            rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                        steps:
+                          description: |-
+                            The steps within the stage. setWeight is a percentage of the stage's clusters and must not decrease from one
+                            step to the next. If the last setWeight is less than 100, an implicit final step to 100% follows. At most 32. By
+                            default, the stage has only that final step.
+                          items:
+                            description: One step of a rollout.
+                            properties:
+                              approval:
+                                description: Whether a step needs manual approval.
+                                enum:
+                                - Required
+                                nullable: true
+                                type: string
+                              pause:
+                                description: |-
+                                  The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
+                                  most 720h. Defaults to 0, so the run continues as soon as they are healthy.
+                                maximum: 2592000.0
+                                minimum: 0.0
+                                nullable: true
+                                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                x-kubernetes-int-or-string: true
+                                x-kubernetes-validations:
+                                - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                  rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                              setWeight:
+                                description: |-
+                                  The cumulative percentage of clusters that run the revision after this step. The number of clusters is rounded
+                                  up, so it is at least one. 1 to 100.
+                                format: int32
+                                maximum: 100.0
+                                minimum: 1.0
+                                type: integer
+                            required:
+                            - setWeight
+                            type: object
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: atomic
+                          x-kubernetes-validations:
+                          - message: setWeight must not decrease from one step to the next
+                            reason: FieldValueInvalid
+                            rule: self.map(step, step.setWeight).isSorted()
+                        targetClusters:
+                          description: |-
+                            The names of the clusters in the stage, in update order. A stage only groups the clusters that
+                            spec.targetClusters and spec.clusterSelector select, so any other name is ignored. At most 512.
+                          items:
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                          maxItems: 512
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .name
+                        message: the name unmatched is reserved for the implicit last stage
+                        reason: FieldValueInvalid
+                        rule: self.name != 'unmatched'
+                      - fieldPath: .clusterSelector
+                        message: 'a stage requires targetClusters or clusterSelector; to match all remaining clusters, use matchExpressions: [{key: rollout.example.com/member, operator: Exists}]'
+                        reason: FieldValueRequired
+                        rule: (has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector)
+                      - fieldPath: .soak
+                        message: a stage with its own analysis requires a soak or a step with a pause, during which the analysis is measured
+                        reason: FieldValueRequired
+                        rule: '!has(self.analysis) || (has(self.soak) && (type(self.soak) in [int] ? self.soak > 0 : duration(self.soak) > duration(''0s''))) || (has(self.steps) && self.steps.exists(step, has(step.pause) && (type(step.pause) in [int] ? step.pause > 0 : duration(step.pause) > duration(''0s''))))'
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                    x-kubernetes-validations:
+                    - message: stage names must be unique
+                      reason: FieldValueInvalid
+                      rule: self.all(a, self.exists_one(b, a.name == b.name))
                   unhealthyGracePeriodSeconds:
                     default: 60
                     description: |-
@@ -904,14 +1479,15 @@ spec:
                     maximum: 86400.0
                     minimum: 1.0
                     type: integer
-                required:
-                - canary
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .minReadySeconds
                   message: minReadySeconds must be less than progressDeadlineSeconds
                   reason: FieldValueInvalid
                   rule: self.minReadySeconds < self.progressDeadlineSeconds
+                - message: exactly one of canary and stages is required
+                  reason: FieldValueInvalid
+                  rule: has(self.canary) != has(self.stages)
               targetClusters:
                 description: |-
                   The names of the `MemberCluster` objects to update, in order, so the first ones are the canaries. Clusters
@@ -1285,6 +1861,11 @@ spec:
                     format: int32
                     type: integer
                 type: object
+              expeditedBy:
+                description: The user who expedited the current run, followed by the reason.
+                maxLength: 1024
+                nullable: true
+                type: string
               finishedAt:
                 description: The time at which the current run ended.
                 format: date-time
@@ -1361,12 +1942,12 @@ spec:
                 type: integer
               pendingApprovals:
                 description: |-
-                  The weight of each approval that the current run still needs, in ascending order. Editing the steps does not
-                  remove an entry. At most 132.
+                  The weight of each approval that the current stage still needs, in ascending order, with 0 for approvalBefore.
+                  Editing the steps does not remove an entry. At most 133.
                 items:
                   format: int32
                   type: integer
-                maxItems: 132
+                maxItems: 133
                 type: array
                 x-kubernetes-list-type: atomic
               phase:
@@ -1396,11 +1977,41 @@ spec:
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
+              queuedRevision:
+                description: 'The revision of the spec, while it waits for the current run to finish (onNewRevision: Queue).'
+                maxLength: 64
+                nullable: true
+                type: string
               revision:
                 description: The revision (payload hash) of the current run.
                 maxLength: 64
                 nullable: true
                 type: string
+              rollback:
+                description: |-
+                  The successful run that kubectl clusterrollout rollback would roll back. Unset once the next run has changed a
+                  cluster.
+                nullable: true
+                properties:
+                  previousRevision:
+                    description: |-
+                      The revision that is accepted again after a rollback. Unset after the first successful run, whose rollback
+                      restores the state from before the rollout.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  revision:
+                    description: The revision that a rollback removes and quarantines.
+                    maxLength: 64
+                    type: string
+                  windowEndsAt:
+                    description: The time until which the analysis continues (rollback.window). Unset if the window is not open.
+                    format: date-time
+                    nullable: true
+                    type: string
+                required:
+                - revision
+                type: object
               run:
                 default: 0
                 description: The number of the current run, starting at 1. A run is one attempt to bring the fleet to a revision.
@@ -1413,6 +2024,62 @@ spec:
                   state from before that run.
                 format: int64
                 type: integer
+              stage:
+                description: The name of the current stage. Unset for a rollout without stages.
+                maxLength: 63
+                type: string
+              stages:
+                description: |-
+                  The stages of the current run, in order. The implicit last stage is listed if it has clusters. Unset for a rollout
+                  without stages. At most 64, including stages that were removed from the spec during the run.
+                items:
+                  description: The progress of one stage in the current run.
+                  properties:
+                    failed:
+                      default: 0
+                      description: The number of the stage's clusters that failed in this run.
+                      format: int32
+                      type: integer
+                    healthy:
+                      default: 0
+                      description: The number of the stage's clusters that are healthy at the revision.
+                      format: int32
+                      type: integer
+                    name:
+                      description: The name of the stage.
+                      maxLength: 63
+                      type: string
+                    pendingApprovals:
+                      description: The weight of each approval that the stage still needs, in ascending order, with 0 for approvalBefore.
+                      items:
+                        format: int32
+                        type: integer
+                      maxItems: 133
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    phase:
+                      description: |-
+                        How far the run has come in the stage: Pending, Progressing, Succeeded, Skipped or Failed. A rollback does not
+                        change the phase of the stages that had succeeded.
+                      enum:
+                      - Pending
+                      - Progressing
+                      - Succeeded
+                      - Skipped
+                      - Failed
+                      type: string
+                    total:
+                      default: 0
+                      description: The number of clusters in the stage.
+                      format: int32
+                      type: integer
+                  required:
+                  - name
+                  - phase
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               startedAt:
                 description: The time at which the current run started.
                 format: date-time
@@ -1420,7 +2087,9 @@ spec:
                 type: string
               step:
                 default: 0
-                description: The current step, starting at 1 and including any implicit final step.
+                description: |-
+                  The current step of the stage, starting at 1 and including any implicit final step. It is 0 while the stage waits
+                  for its approvalBefore.
                 format: int32
                 type: integer
               stepSummary:
@@ -1451,7 +2120,7 @@ spec:
                 type: object
               weight:
                 default: 0
-                description: The percentage of clusters that the current step may update.
+                description: The percentage of the stage's clusters that the current step may update.
                 format: int32
                 type: integer
             type: object
@@ -1463,6 +2132,10 @@ spec:
         - message: metadata.name must be at most 63 characters
           reason: FieldValueInvalid
           rule: size(self.metadata.name) <= 63
+        - fieldPath: .spec.dependsOn
+          message: a rollout cannot depend on itself
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.dependsOn) || self.spec.dependsOn.all(one, one.name != self.metadata.name)'
     served: true
     storage: true
     subresources:

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+a9560fd3
+    rollout.example.com/release: 0.1.0+3f2a80e1
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -30,6 +30,10 @@ spec:
       jsonPath: .spec.run
       name: Run
       type: integer
+    - description: Stage name
+      jsonPath: .spec.stage
+      name: Stage
+      type: string
     - description: Step number, starting at 1
       jsonPath: .spec.step
       name: Step
@@ -58,7 +62,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A RolloutAction is a user''s request to act on a run of a ClusterScopeRollout: approve a step, abort, retry, resume, or accept a restored hub. The controller processes it once and records the outcome in the status.'
+        description: 'A RolloutAction is a user''s request to act on a run of a ClusterScopeRollout: approve a stage or step, abort, roll back, expedite, retry, resume, or accept a restored hub. The controller processes it once and records the outcome in the status.'
         properties:
           spec:
             description: |-
@@ -71,10 +75,13 @@ spec:
                   back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
                   whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
                   that is on hold with reason StoreRebuilt. AcceptHub: accepts the current state of the hub, which releases all
-                  rollouts that are on hold with reason HubRestored.
+                  rollouts that are on hold with reason HubRestored. Rollback: returns every cluster to its state before a run that
+                  has succeeded. Expedite: takes a revision past the queue, pauses and soaks.
                 enum:
                 - Approve
                 - Abort
+                - Rollback
+                - Expedite
                 - Retry
                 - Resume
                 - AcceptHub
@@ -90,6 +97,7 @@ spec:
                   The revision (payload hash) that the action applies to. For Approve, Abort and Resume, this is the rollout's
                   status.revision. For Retry, it is the hash of the rollout's spec.workload; after a run was rolled back or
                   failed, it can also be status.acceptedRevision, to retry clusters that failed to catch up to that revision.
+                  For Rollback, it is status.rollback.revision. For Expedite, it is the revision of the spec or of the current run.
                   AcceptHub accepts any value. An action for a different revision is rejected. 1 to 64 characters.
                 maxLength: 64
                 minLength: 1
@@ -114,7 +122,7 @@ spec:
               run:
                 description: |-
                   The rollout's status.run as the user saw it, starting at 1. An action for a different run is rejected, except
-                  for AcceptHub.
+                  for Rollback, Expedite and AcceptHub.
                 format: int64
                 minimum: 1.0
                 type: integer
@@ -145,19 +153,26 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+              stage:
+                description: |-
+                  The rollout's status.stage as the user saw it. Approve applies to this stage only. Empty for a rollout without
+                  stages.
+                maxLength: 63
+                type: string
               step:
                 description: |-
                   The rollout's status.step as the user saw it, including any implicit final step. Approve applies to this step
-                  only. The other actions apply to the whole run, and the step records how far it had progressed. 1 to 133.
+                  only. The other actions apply to the whole run, and the step records how far it had progressed. Step 0 is a
+                  stage's approvalBefore. 0 to 133.
                 format: int32
                 maximum: 133.0
-                minimum: 1.0
+                minimum: 0.0
                 type: integer
               user:
                 description: |-
                   The name of the requesting user as authenticated by the API server (see "kubectl auth whoami"). Any other name
-                  is rejected. The user needs RBAC permission for the action's verb (approve, abort, retry or resume) in every
-                  scope of the rollout, or for accept-hub on the rollout itself. 1 to 512 characters.
+                  is rejected. The user needs RBAC permission for the action's verb (approve, abort, expedite, retry or resume) in
+                  every scope of the rollout, or for accept-hub on the rollout itself. Rollback needs abort. 1 to 512 characters.
                 maxLength: 512
                 minLength: 1
                 type: string

@@ -67,7 +67,7 @@ pub(super) fn sync_stages(draft: &mut Draft<'_>, kind: CampaignKind, members: &[
     if campaign.run.phase == RunPhase::Succeeded || campaign.run.is_restoring() {
         campaign.run.open_accepted_stages(&passed);
     }
-    if campaign.run.evaluates_members() && !campaign.run.is_restoring() && before.len() > 1 {
+    if !campaign.run.is_failed_or_aborted() && !campaign.run.is_restoring() && before.len() > 1 {
         unstart_moved_members(draft, kind, &before, members);
         start_catch_up_in_run(draft);
     }

@@ -73,6 +73,9 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
     }
     if matches!(spec.intent, Intent::Apply | Intent::Rollback) {
         record.policy.on_drift = spec.on_drift;
+    }
+    // A member that is only observed may have been updated by an earlier run.
+    if record.updated != UpdateStatus::No {
         record.containers = spec.images().keys().cloned().collect();
     }
     record.containers.extend(spec.inherited.iter().flat_map(|inherited| inherited.containers.clone()));

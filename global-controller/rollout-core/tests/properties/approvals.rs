@@ -66,7 +66,7 @@ proptest! {
         for member in 0..MEMBERS {
             sim.add_member(&name(member), "prod");
         }
-        let weight = sim.rollout().unwrap().steps.iter().find(|step| step.approval.is_some()).unwrap().weight;
+        let weight = sim.rollout().unwrap().pipeline.stages[0].steps.iter().find(|step| step.approval.is_some()).unwrap().weight;
         sim.settle();
         for (event, decides) in script {
             apply_event(&mut sim, event);

@@ -107,7 +107,7 @@ fn rule_60_dependency_that_is_rolled_back_after_success_and_reverted_has_failed(
     quarantine_ledger(&mut sim);
     sim.run_to_completion();
     sim.assert_fleet("DependencyFailed", "v2");
-    set_ledger(&mut sim, ("a", 4), ("a", 4));
+    set_ledger(&mut sim, ("a", 4), ("a", 1));
     sim.assert_fleet("DependencyFailed", "v2");
 }
 

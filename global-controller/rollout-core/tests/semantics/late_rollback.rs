@@ -78,7 +78,7 @@ fn rule_57_rollback_supersedes_runs_that_have_only_observed() {
     start_observing(&mut sim, "v5");
     sim.apply_action(Rollback, "v3");
     sim.assert_fleet("StageEmpty", "v2 v2");
-    assert_eq!(sim.run_outcomes(), [Succeeded, RolledBack, Superseded, Superseded, RolledBack]);
+    assert_eq!(sim.run_outcomes(), [Succeeded, Succeeded, Superseded, Superseded, RolledBack]);
     sim.join("us1");
     sim.settle();
     sim.assert_fleet("Soak", "v5 v2 v1");
@@ -93,6 +93,23 @@ fn rule_57_rollback_is_possible_after_aborting_a_run_that_has_only_observed() {
     sim.apply_action(Abort, "v4");
     sim.apply_action(Rollback, "v3");
     sim.assert_fleet("Quarantined", "v2 v2");
+}
+
+#[test]
+fn rule_57_rollback_and_window_survive_runs_that_only_confirm_the_revision() {
+    let mut reverted = succeeded(WINDOW);
+    start_observing(&mut reverted, "v4");
+    reverted.release_image("v3");
+    let mut extended = succeeded(WINDOW);
+    extended.set_stages(&[("dev", "soak: 30"), ("eu", ""), ("us", "soak: 10")]);
+    extended.join("us1");
+    extended.run_for(10);
+    for (mut sim, run, tags) in [(reverted, 4, "v2 v2"), (extended, 3, "v2 v2 v1")] {
+        assert_eq!((sim.reason(), sim.status.run), ("done", run));
+        sim.degrade("eu1");
+        sim.run_for(20);
+        sim.assert_fleet("Quarantined", tags);
+    }
 }
 
 #[test]
