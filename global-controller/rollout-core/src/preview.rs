@@ -137,7 +137,7 @@ fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut Pl
                 format::named_clusters(&own)
             )),
             (false, true) if stage.optional => {
-                plan.notes.push(format!("optional stage {name} has no clusters and is skipped"))
+                plan.notes.push(format!("optional stage {name} has no clusters and is skipped"));
             }
             _ => {}
         }

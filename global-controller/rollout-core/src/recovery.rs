@@ -114,6 +114,7 @@ pub(crate) fn adopt_state(state: &RolloutState, recovery: &Recovery, inputs: &In
 /// The status is never behind the store it was computed from, so its accepted revision is correct unless the store has
 /// started a later run. A revision that either source quarantines stays quarantined.
 fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
+    header.settled_run_peak = header.settled_run_peak.max(status.settled_run.min(status.run));
     // The store may have started a rollback after success that the status does not show yet.
     let is_outdated = status
         .rollback
@@ -185,8 +186,13 @@ fn recover_last_success(header: &mut Header, run: &Run, status: &ClusterScopeRol
 }
 
 /// Returns the stages in the status, and the index of the current one.
-fn recover_stages(status: &ClusterScopeRolloutStatus) -> (Vec<StageProgress>, usize) {
-    let canary = StageStatus { phase: StagePhase::Progressing, failed: status.counts.failed, ..StageStatus::default() };
+fn stages_in_status(status: &ClusterScopeRolloutStatus) -> (Vec<StageProgress>, usize) {
+    let canary = StageStatus {
+        phase: StagePhase::Progressing,
+        failed: status.counts.failed,
+        pending_approvals: status.pending_approvals.clone(),
+        ..StageStatus::default()
+    };
     let listed = if status.stages.is_empty() { std::slice::from_ref(&canary) } else { &status.stages };
     let recover = |stage: &StageStatus| StageProgress {
         phase: if stage.phase == StagePhase::Failed { StagePhase::Progressing } else { stage.phase },
@@ -257,46 +263,43 @@ impl RecoverySources<'_> {
     }
 
     fn recover_run(&self, (number, revision): (i64, &Revision), phase: RunPhase, stored: Option<&Run>) -> Option<Run> {
-        let content = self.recover_payload(revision, stored)?;
-        let (rollout, status) = (self.rollout, &self.recovery.status);
-        let status_matches = status.run == number;
-        let strategy = rollout.map(Strategy::of).unwrap_or_default();
-        let time =
-            |time: &Option<_>| time.as_ref().filter(|_| status_matches).map_or(self.inputs.now, millis_from_time);
-        let new = Run::new(number, Payload { revision: revision.clone(), content }, time(&status.started_at));
-        let mut run =
-            Run { strategy, changed_members: true, has_assigned: status_matches && status.counts.assigned > 0, ..new };
-        if status_matches {
-            (run.stages, run.stage_index) = recover_stages(status);
-            run.expedited_by.clone_from(&status.expedited_by);
-            // The status of a canary lists its approvals only here, and the spec may have stages by now.
-            run.stages.iter_mut().skip(run.stage_index).take(1).for_each(|stage| {
-                stage.add_approvals(status.pending_approvals.iter().copied().filter_map(parse_weight))
-            });
-        }
-        if let Some(rollout) = rollout {
-            run.set_pipeline(&rollout.pipeline, |_| false);
-        } else if run.stages.is_empty() {
-            run.stages.push(StageProgress::new(String::new()));
-        }
-        let position = Some(status).filter(|status| {
-            status_matches && (status.stage == run.stage().name || status.stage.is_empty() && !status.stages.is_empty())
+        let payload = Payload { revision: revision.clone(), content: self.recover_payload(revision, stored)? };
+        let status = Some(&self.recovery.status).filter(|status| status.run == number);
+        let time = |time: Option<&_>| time.map_or(self.inputs.now, millis_from_time);
+        let mut run = Run {
+            strategy: self.rollout.map(Strategy::of).unwrap_or_default(),
+            changed_members: true,
+            has_assigned: status.is_some_and(|status| status.counts.assigned > 0),
+            expedited_by: status.and_then(|status| status.expedited_by.clone()),
+            ..Run::new(number, payload, time(status.and_then(|status| status.started_at.as_ref())))
+        };
+        self.recover_stage(&mut run, status);
+        // The step in the status says nothing about a stage that has replaced its own. A restoring run names no stage.
+        let position = status.filter(|status| {
+            status.stage == run.stage().name || (status.stage.is_empty() && !status.stages.is_empty())
         });
-        let stage_phase = run.stage().phase;
-        run.enter_stage(run.stage_index);
-        let first_number = usize::from(!run.strategy.has_approval_before());
-        let step =
-            position.and_then(|status| usize::try_from(status.step).ok()).unwrap_or(0).saturating_sub(first_number);
+        let step_number = position.and_then(|status| usize::try_from(status.step).ok()).unwrap_or(0);
+        let step = step_number.saturating_sub(usize::from(!run.strategy.has_approval_before()));
         run.step = if phase == RunPhase::Succeeded { usize::MAX } else { step }.min(run.strategy.steps.len());
-        (run.phase, run.gating.gate) = (phase, None);
-        if let Some(stage) = run.stages.get_mut(run.stage_index) {
-            stage.phase = stage_phase;
-        }
-        run.finished_at = run.is_finished().then(|| time(&status.finished_at));
+        run.phase = phase;
+        run.finished_at = run.is_finished().then(|| time(status.and_then(|status| status.finished_at.as_ref())));
         if run.is_progressing() {
             Self::recover_position(&mut run, position);
         }
         Some(run)
+    }
+
+    /// Gives a new run the stages of the spec with their progress in the status, and enters the current one.
+    fn recover_stage(&self, run: &mut Run, status: Option<&ClusterScopeRolloutStatus>) {
+        (run.stages, run.stage_index) = stages_in_status(status.unwrap_or(&ClusterScopeRolloutStatus::default()));
+        if let Some(rollout) = self.rollout {
+            run.set_pipeline(&rollout.pipeline, |_| false);
+        }
+        let phase = run.stage().phase;
+        run.enter_stage(run.stage_index);
+        if let Some(stage) = run.stages.get_mut(run.stage_index) {
+            stage.phase = phase;
+        }
     }
 
     /// Moves a progressing run to the weight in the status, and restores its pending approvals. The step number alone

@@ -29,7 +29,7 @@ fn commit(replica: &TestReplica) -> Commit<'_> {
 }
 
 async fn run(replica: &TestReplica, (mut before, decision): (DecisionBasis, Decision)) -> Result<CommitOutcome, Error> {
-    commit(replica).run(&mut before, &decision, &mut driver(replica).emitter).await
+    Box::pin(commit(replica).run(&mut before, &decision, &mut driver(replica).emitter)).await
 }
 
 fn record(number: u64) -> DecisionRecord {

@@ -86,7 +86,7 @@ fn try_end_phase(draft: &mut Draft<'_>) -> bool {
         // `try_switch_stage` found no other stage.
         _ if is_empty => mark_succeeded(draft),
         RunPhase::Updating if pause_seconds > 0 => {
-            timer::start_timer(draft, is_last_step, pause_seconds, healthy_count)
+            timer::start_timer(draft, is_last_step, pause_seconds, healthy_count);
         }
         RunPhase::Updating => end_pause(draft, is_last_step, healthy_count),
         RunPhase::Pausing(clock) | RunPhase::Soaking(clock) if timer::is_expired(clock, draft.inputs.now) => match gate

@@ -52,6 +52,8 @@ pub struct Header {
     /// The number of the last run that succeeded or was rolled back, or 0. Previous states recorded up to that run are
     /// obsolete, except for members that have yet to roll back to them.
     pub settled_run: i64,
+    /// The highest `settled_run` before a rollback after success lowered it.
+    pub settled_run_peak: i64,
     /// The revision of the last successful run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_revision: Option<Revision>,
@@ -140,6 +142,13 @@ pub enum Hold {
         /// The time at which the hold started.
         since: Millis,
     },
+}
+
+impl Header {
+    /// Returns the last run that has ever succeeded or been rolled back. It never decreases in an intact store.
+    pub fn highest_settled_run(&self) -> i64 {
+        self.settled_run.max(self.settled_run_peak)
+    }
 }
 
 impl RolloutState {

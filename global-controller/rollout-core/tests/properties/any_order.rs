@@ -525,7 +525,8 @@ impl Scenario {
         self.check_rollbacks();
         self.check_actions();
         let header = &self.sim.state.header;
-        if header.settled_run < settled {
+        let is_rollback_after_success = header.settled_run < settled;
+        if is_rollback_after_success {
             // A member that has caught up since has another previous state.
             self.before_success.retain(|member, _| !self.original.contains_key(member));
             self.exempt.retain(|member| !self.before_success.contains_key(member));

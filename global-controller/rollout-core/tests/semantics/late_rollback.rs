@@ -104,7 +104,7 @@ fn rule_57_rollback_and_window_survive_runs_that_only_confirm_the_revision() {
     extended.set_stages(&[("dev", "soak: 30"), ("eu", ""), ("us", "soak: 10")]);
     extended.join("us1");
     extended.run_for(10);
-    for (mut sim, run, tags) in [(reverted, 4, "v2 v2"), (extended, 3, "v2 v2 v1")] {
+    for (sim, run, tags) in [(&mut reverted, 4, "v2 v2"), (&mut extended, 3, "v2 v2 v1")] {
         assert_eq!((sim.reason(), sim.status.run), ("done", run));
         sim.degrade("eu1");
         sim.run_for(20);

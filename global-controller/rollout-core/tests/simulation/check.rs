@@ -68,6 +68,11 @@ impl Simulation {
             "{} members and {claims} claims in one transaction",
             affected.len()
         );
+        let is_behind = decision.state.header.highest_settled_run() < self.state.header.highest_settled_run();
+        assert!(
+            !is_behind || is_recovering(&self.state, &self.inputs()),
+            "the controller would detect a rewound store"
+        );
         let (now, decided_at) = (decision.state.header.decided_at, self.state.header.decided_at);
         assert!(now >= decided_at, "decision time decreased from {decided_at} to {now}");
     }
