@@ -191,8 +191,8 @@ async fn images_are_restored(playground: &Playground) {
 
 async fn fields_are_restored(playground: &Playground) {
     let name = "late-field";
-    // The revision changes nothing on this member, which must not prevent the rollback.
-    let patch = r#"--patch={"spec": {"revisionHistoryLimit": 3}}"#;
+    // Each member returns to its own value.
+    let patch = r#"--patch={"spec": {"revisionHistoryLimit": 7}}"#;
     kubectl_on(playground, WEST, &["patch", "deployment", "-n", "shop", name, patch]).await;
     let payload = "enforce: false
   workload: {apiVersion: apps/v1, kind: Deployment, namespace: shop, name: late-field,
@@ -201,7 +201,7 @@ async fn fields_are_restored(playground: &Playground) {
     let get = ["get", "deployment", "-n", "shop", name, "-o=jsonpath={.spec.revisionHistoryLimit}"];
     assert_eq!(kubectl_on(playground, EAST, &get).await, "3");
     roll_back(playground, name).await;
-    assert_eq!([kubectl_on(playground, EAST, &get).await, kubectl_on(playground, WEST, &get).await], ["10", "3"]);
+    assert_eq!([kubectl_on(playground, EAST, &get).await, kubectl_on(playground, WEST, &get).await], ["10", "7"]);
 }
 
 /// Returns a payload of `ConfigMap` objects, given as (name, value) and labeled with their group.

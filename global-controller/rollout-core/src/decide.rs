@@ -323,6 +323,7 @@ fn advance_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]
     if is_active {
         actions::apply_retry(draft, CampaignKind::CatchUp, rollout);
         add_skipped_members_to_catch_up(draft);
+        late_rollback::complete_after_catch_up(draft);
         advance::advance_catch_up_waves(draft, CampaignKind::CatchUp, rollout);
     }
     assign::sync_policies(draft, CampaignKind::CatchUp);

@@ -249,7 +249,11 @@ impl<'a> Draft<'a> {
     pub fn update_record(&mut self, kind: CampaignKind, member: &str, change: impl FnOnce(&mut MemberRecord)) {
         let (header, run) = (&self.state.header, self.run(kind));
         let number = run.map_or(header.runs_started, |run| run.number);
-        let success = run.and_then(|run| self.state.success_confirmed_by(run));
+        // An unhealthy member may fail its catch-up, and must not lose the accepted revision because of that.
+        let is_healthy =
+            || self.inputs.report(member).is_some_and(|(_, report)| report.outcome == crds::ReportOutcome::Healthy);
+        let success =
+            run.and_then(|run| self.state.success_confirmed_by(run).filter(|_| run.is_restoring() || is_healthy()));
         let settled_run = success.map_or(header.settled_run, |success| success.previous_settled_run);
         let mut record = self.state.members.get(member).cloned().unwrap_or_else(|| MemberRecord::new(number));
         record.enter_run(number, settled_run);

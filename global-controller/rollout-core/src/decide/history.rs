@@ -31,7 +31,8 @@ pub(super) fn update_history(state: &mut RolloutState, before: &RolloutState, hi
         }
         let (outcome, finished_at) = (outcome_of(run), run.finished_at);
         // A run that failed with `rollback.scope: Member` keeps its outcome when a revert rolls it back.
-        let is_final = |recorded| recorded == Some(RunOutcome::Failed) && run.is_rolled_back();
+        let is_final =
+            |recorded| recorded == Some(RunOutcome::Failed) && run.is_rolled_back() && !run.failure.after_success;
         if history.runs.last().is_some_and(|entry| entry.outcome != outcome && !is_final(entry.outcome)) {
             let reason = state.latest.as_ref().map(|latest| end_reason(state, latest)).unwrap_or_default();
             if let Some(entry) = state.history.runs.last_mut() {

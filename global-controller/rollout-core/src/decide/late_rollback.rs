@@ -9,7 +9,8 @@ use crate::analysis::window::{manual_rollback_reason, window_failure, window_res
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-use crate::{Campaign, FailureCause, Rollout, Run, RunFailure, RunPhase};
+use crate::progress::rollback::members_without_known_good;
+use crate::{Campaign, FailureCause, MemberPhase, Rollout, Run, RunFailure, RunPhase};
 
 /// Opens the rollback window of the latest run, or adapts its length to the spec of the same revision.
 pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
@@ -111,4 +112,22 @@ fn reinstate_run(draft: &mut Draft<'_>, run: Run) {
     }
     let run = Run { number, started_at: draft.inputs.now, ..run };
     start::replace_latest(draft, Campaign::new(run, draft.state.planned_members().to_vec()), generation);
+}
+
+/// Completes a rollback that left the revision on members that already ran it when they joined, once they have caught up
+/// to the accepted revision.
+pub(super) fn complete_after_catch_up(draft: &mut Draft<'_>) {
+    let state = &draft.state;
+    let Some((run, catch_up)) = state.run().zip(state.catch_up.as_ref()) else { return };
+    let is_healthy = |name: &String| matches!(catch_up.phase_of(&state.members, name), MemberPhase::Healthy { .. });
+    let is_complete = run.phase == RunPhase::Failed
+        && run.failure.after_success
+        && state.header.settled_run == run.number
+        && catch_up.members.iter().all(is_healthy)
+        && members_without_known_good(state, draft.inputs).is_empty();
+    if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| is_complete) {
+        run.phase = RunPhase::RolledBack;
+        let message = format!("Run {} rolled back: the remaining clusters now run the accepted revision", run.number);
+        draft.emit_event(EventKind::Warning, "RolledBack", &message);
+    }
 }

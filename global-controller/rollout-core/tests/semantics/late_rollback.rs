@@ -72,6 +72,17 @@ fn rule_57_joiners_and_unreachable_members_end_at_the_revision_accepted_before()
 }
 
 #[test]
+fn rule_57_member_that_joined_with_the_revision_is_rolled_back_by_the_catch_up() {
+    let mut sim = succeeded("{}");
+    sim.join("dev2");
+    sim.agents.get_mut("dev2").unwrap().live_images = Some(images("v3"));
+    sim.settle();
+    sim.apply_action(Rollback, "v3");
+    sim.assert_fleet("Quarantined", "v2 v2 v2");
+    assert_eq!((sim.phase(), sim.run_outcomes()), (Phase::RolledBack, vec![Succeeded, RolledBack]));
+}
+
+#[test]
 fn rule_57_rollback_supersedes_runs_that_have_only_observed() {
     let mut sim = succeeded("{}");
     start_observing(&mut sim, "v4");
