@@ -314,6 +314,8 @@ fn write_assignments(draft: &mut Draft<'_>, rollout: &Rollout) {
 
 /// Runs the phases of the catch-up. `claimed` are the selected members on which the rollout holds its claims.
 fn advance_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]) {
+    let unpaused = draft.state.catch_up_deadline().map(|_| Rollout { paused: false, ..rollout.clone() });
+    let rollout = unpaused.as_ref().unwrap_or(rollout);
     let is_active = sync_spec::sync_catch_up(draft, rollout, claimed);
     if is_active {
         inherit::inherit_previous_states(draft, CampaignKind::CatchUp);
@@ -330,6 +332,7 @@ fn advance_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]
     if is_active {
         assign::assign_members(draft, CampaignKind::CatchUp, rollout);
     }
+    late_rollback::end_catch_up_priority(draft);
 }
 
 /// Adds members to the catch-up that the accepted run skipped and that now have the workload.

@@ -121,7 +121,7 @@ fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
         .as_ref()
         .is_some_and(|rollback| status.run == header.runs_started && header.quarantine.contains(&rollback.revision));
     if status.run >= header.runs_started && !is_outdated {
-        // A rollback after success takes back the accepted revision and the settled run.
+        // A rollback after success resets the accepted revision and the settled run.
         let is_quarantined = |revision: &Revision| status.quarantined_revisions.contains(revision);
         let stored = header.accepted_revision.take();
         let settled_run = if stored.as_ref().is_some_and(is_quarantined) { 0 } else { header.settled_run };
@@ -293,7 +293,7 @@ impl RecoverySources<'_> {
     fn recover_stage(&self, run: &mut Run, status: Option<&ClusterScopeRolloutStatus>) {
         (run.stages, run.stage_index) = stages_in_status(status.unwrap_or(&ClusterScopeRolloutStatus::default()));
         if let Some(rollout) = self.rollout {
-            run.set_pipeline(&rollout.pipeline, |_| false);
+            run.set_pipeline(&rollout.pipeline, |_| Vec::new());
         }
         let phase = run.stage().phase;
         run.enter_stage(run.stage_index);

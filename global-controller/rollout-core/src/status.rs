@@ -158,6 +158,7 @@ impl StatusView<'_> {
             name: stage.name.clone(),
             phase: match stage.phase {
                 StagePhase::Progressing if run.is_failed_or_aborted() => StagePhase::Failed,
+                StagePhase::Skipped if stage.members > 0 => StagePhase::Pending,
                 StagePhase::Succeeded if run.is_restoring() => StagePhase::Progressing,
                 phase => phase,
             },

@@ -65,14 +65,15 @@ async fn plan_on_leader(
 
 /// Formats a plan as human-readable text.
 fn format_plan(plan: &PlanResponse) -> String {
+    let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let mut text = match &plan.revision {
         None => format!("{}: nothing to roll out\n", plan.name),
         Some(revision) => format!(
-            "{}: revision {}, {} clusters, {} steps, minimum duration {}\n",
+            "{}: revision {}, {}, {}, minimum duration {}\n",
             plan.name,
             revision.short(),
-            plan.members,
-            plan.steps.iter().filter(|step| step.number > 0).count(),
+            count(plan.members, "cluster"),
+            count(plan.steps.iter().filter(|step| step.number > 0).count(), "step"),
             format_duration(plan.min_duration_seconds)
         ),
     };

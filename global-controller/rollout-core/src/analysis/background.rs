@@ -49,7 +49,7 @@ impl Run {
     pub(super) fn started_gates(&self, is_wanted: impl Fn(Option<&Analysis>) -> bool) -> Vec<(usize, Cow<'_, Gate>)> {
         let can_fail = (self.is_progressing() && !self.restoring) || self.gating.window_ends_at.is_some();
         let stages = self.stages.iter().enumerate().filter(|(_, stage)| can_fail && stage.started > 0);
-        let wanted = stages.filter(|(_, stage)| is_wanted(self.pipeline.analysis_of(&stage.name)));
+        let wanted = stages.filter(|(_, stage)| is_wanted(self.pipeline.analysis_of(stage.measured_as())));
         wanted.filter_map(|(index, _)| Some((index, self.gate_of(index)?))).collect()
     }
 

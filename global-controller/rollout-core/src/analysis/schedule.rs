@@ -176,7 +176,7 @@ fn max_window_seconds(active: &ActiveGate<'_>) -> i64 {
     if !run.is_finished() {
         return i64::MAX;
     }
-    let pause = run.pipeline.stage(&run.stage_at(active.stage).name).map_or(0, Stage::longest_pause);
+    let pause = run.pipeline.stage(run.stage_at(active.stage).measured_as()).map_or(0, Stage::longest_pause);
     let schedule = active.gate.schedule;
     pause.max(schedule.max_pause_seconds).max(schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
 }

@@ -41,6 +41,7 @@ pub(super) fn finish_decision(mut draft: Draft<'_>, state_before: &RolloutState)
     let header = &draft.state.header;
     let timers = [
         missing_hold_end(header),
+        draft.state.catch_up_deadline(),
         header.prerequisites.as_ref().map(|recorded| recorded.not_before),
         draft.state.run_in_window().and_then(|run| run.gating.window_ends_at),
         next_decision_time(&mut draft),

@@ -4,7 +4,7 @@
 //! rollback restores them.
 
 use super::draft::Draft;
-use super::{failures, gate, start};
+use super::{advance, failures, gate, start};
 use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
@@ -68,13 +68,20 @@ fn close_window(draft: &mut Draft<'_>, detail: &str) {
 
 /// Starts the rollback of the last successful run, and returns a description of its effect.
 pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure: RunFailure) -> String {
+    let pipeline = draft.state.successful_run().map(|run| run.pipeline.clone()).unwrap_or_default();
     let header = &mut draft.state.header;
     let Some(success) = header.last_success.take() else { return String::new() };
     let accepted = success
         .previous_revision
         .as_ref()
         .map(|revision| format!(", and revision {} is accepted again", revision.short()));
-    (header.accepted_revision, header.accepted_stages) = (success.previous_revision, success.previous_stages);
+    header.accepted_revision = success.previous_revision;
+    // The earlier revision may be older than a stage. Its members can catch up unless that would bypass an approval,
+    // or the steps of an optional stage that the revision may have skipped.
+    let is_open =
+        |name: &String| pipeline.stage(name).is_some_and(|stage| !stage.optional && stage.approvals().next().is_none());
+    header.accepted_stages.retain(|name| is_open(name) && !success.previous_stages.contains(name));
+    header.accepted_stages.extend(success.previous_stages);
     header.settled_run_peak = header.highest_settled_run();
     header.settled_run = success.previous_settled_run;
     let number = success.run.as_ref().map_or(header.runs_started, |run| run.number);
@@ -129,5 +136,19 @@ pub(super) fn complete_after_catch_up(draft: &mut Draft<'_>) {
         run.phase = RunPhase::RolledBack;
         let message = format!("Run {} rolled back: the remaining clusters now run the accepted revision", run.number);
         draft.emit_event(EventKind::Warning, "RolledBack", &message);
+    }
+}
+
+/// Clears [`RunFailure::catch_up_deadline`] once it has passed or the catch-up has nothing more to do.
+pub(super) fn end_catch_up_priority(draft: &mut Draft<'_>) {
+    let (Some(deadline), kind) = (draft.state.catch_up_deadline(), CampaignKind::CatchUp) else { return };
+    let is_pending = deadline > draft.inputs.now
+        && draft.run(kind).is_some_and(Run::allows_catch_up)
+        && (draft.has_more
+            || advance::can_start_wave(draft, kind)
+            || draft.tally(kind).is_some_and(|tally| !tally.is_settled()));
+    if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| !is_pending) {
+        run.failure.catch_up_deadline = None;
+        draft.has_more = true;
     }
 }

@@ -80,7 +80,7 @@ pub(super) fn restoring_campaign(
         ..Run::new(draft.state.header.runs_started + 1, payload.clone(), draft.inputs.now)
     };
     run.strategy.failure_rules = failure_rules_for(&run, rollout);
-    run.set_pipeline(&rollout.pipeline, |_| false);
+    run.set_pipeline(&rollout.pipeline, |_| Vec::new());
     if let Some(last) = rollout.pipeline.stages.last() {
         (run.strategy.steps, run.strategy.soak_seconds, run.step) =
             (last.steps.clone(), last.soak_seconds, last.steps.len());

@@ -94,6 +94,8 @@ fn end_rollback(draft: &mut Draft<'_>) {
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
     run.finished_at = Some(now);
     run.phase = if overdue.is_empty() && unchanged.is_empty() { RunPhase::RolledBack } else { RunPhase::Failed };
+    run.failure.catch_up_deadline =
+        run.failure.after_success.then(|| now + run.strategy.failure_rules.deadline_millis());
     let number = run.number;
     let (kind, reason) =
         if run.failure.reverted { (EventKind::Normal, "RevertCompleted") } else { (EventKind::Warning, "RolledBack") };

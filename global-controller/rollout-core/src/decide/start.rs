@@ -30,7 +30,7 @@ pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: 
     let mut run = Run { strategy: Strategy::of(rollout), ..Run::new(number, payload.clone(), now) };
     run.gating.defaults = Some(gates.defaults(None, rollout.pipeline.needs_source()));
     run.gating.background_since = now;
-    run.set_pipeline(&rollout.pipeline, |_| false);
+    run.set_pipeline(&rollout.pipeline, |_| Vec::new());
     run
 }
 

@@ -100,7 +100,8 @@ fn restore_payload(draft: &mut Draft<'_>, rollout: &Rollout) {
 fn needs_new_run(draft: &Draft<'_>, payload: &Payload) -> bool {
     let must_be_replaced = |run: &Run| {
         let is_outdated = run.revision != payload.revision || run.awaits_rerun();
-        is_outdated && run.phase != RunPhase::RollingBack
+        let awaits_catch_up = run.failure.catch_up_deadline.is_some() && draft.state.header.expedited.is_none();
+        is_outdated && run.phase != RunPhase::RollingBack && !awaits_catch_up
     };
     draft.state.run().is_none_or(must_be_replaced) && !draft.state.header.quarantine.contains(&payload.revision)
 }
@@ -119,18 +120,33 @@ fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
 
 /// Syncs the stages, their limits and their analysis. A rollback window keeps them once the spec has another revision.
 fn sync_pipeline(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
-    let now = draft.inputs.now;
+    let inputs = draft.inputs;
     let Some((Campaign { run, .. }, records)) = draft.campaign_mut(kind) else { return };
     let is_pinned = run.gating.window_ends_at.is_some() && rollout.newest_revision() != Some(&run.revision);
     if is_pinned || !run.evaluates_members() || run.pipeline == rollout.pipeline {
         return;
     }
-    let in_run = records.values().filter(|record| record.run == run.number);
-    let updated: BTreeSet<&str> = in_run.filter_map(|record| record.stage.as_deref()).collect();
-    if updated.iter().any(|stage| run.pipeline.analysis_of(stage) != rollout.pipeline.analysis_of(stage)) {
-        run.gating.background_since = now;
+    let pipeline = &rollout.pipeline;
+    // The stage of each updated member, and the position of the stage that matches the member now.
+    let updated: BTreeSet<(&str, usize)> = records
+        .iter()
+        .filter(|(_, record)| record.run == run.number)
+        .filter_map(|(name, record)| {
+            Some((record.stage.as_deref()?, pipeline.position_of(name, inputs.labels_of(name))))
+        })
+        .collect();
+    let before = run.clone();
+    run.set_pipeline(pipeline, |stage| {
+        let positions = updated.range((stage, 0)..(stage, usize::MAX));
+        positions.filter_map(|(_, position)| Some(pipeline.stages.get(*position)?.name.clone())).collect()
+    });
+    let analysis_in = |run: &Run, name: &str| {
+        let stage = run.stages.iter().find(|stage| stage.name == name)?;
+        run.pipeline.analysis_of(stage.measured_as()).cloned()
+    };
+    if updated.iter().any(|(stage, _)| analysis_in(&before, stage) != analysis_in(run, stage)) {
+        run.gating.background_since = inputs.now;
     }
-    run.set_pipeline(&rollout.pipeline, |stage| updated.contains(stage));
     draft.clear_tallies();
 }
 
@@ -260,6 +276,9 @@ pub(super) fn has_catch_up_newcomers<'a>(draft: &Draft<'_>, claimed: impl IntoIt
 /// needs a retry. A member that kept the revision of a failed run continues to keep it.
 fn needs_accepted_revision(draft: &Draft<'_>, accepted: &Run, name: &str) -> bool {
     let state = &draft.state;
+    if state.catch_up_deadline().is_some() && !state.phase_of(name).is_rollback_assigned() {
+        return false;
+    }
     let (Some(record), Some(latest)) = (state.members.get(name), state.run()) else { return true };
     if record.failed_in == accepted.number || record.phase.has_pending_rollback() {
         return false;

@@ -189,6 +189,10 @@ pub struct RunFailure {
     /// Whether the run had succeeded before it was rolled back (rule 57).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after_success: bool,
+    /// After such a rollback, the deadline for rolled-back members to catch up to the accepted revision. While it is set,
+    /// their catch-up ignores `paused` and precedes the next run, because they may have been left without the workload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catch_up_deadline: Option<Millis>,
     /// The user who aborted the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aborted_by: Option<String>,
@@ -372,7 +376,7 @@ impl Run {
 
     /// Builds the gate that `pipeline` specifies for one of the run's stages.
     pub(crate) fn build_gate(&self, pipeline: &Pipeline, index: usize) -> Option<Gate> {
-        Gate::of(pipeline.analysis_of(&self.stage_at(index).name), &self.payload, self.gating.defaults.as_ref())
+        Gate::of(pipeline.analysis_of(self.stage_at(index).measured_as()), &self.payload, self.gating.defaults.as_ref())
     }
 
     /// Returns the number of member failures in all stages.

@@ -31,6 +31,9 @@ pub struct StageProgress {
     /// stage are in the run's steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<Weight>,
+    /// For a stage that was removed from the spec, the stages that matched its updated members at the last edit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub successors: Vec<String>,
 }
 
 impl StageProgress {
@@ -47,7 +50,13 @@ impl StageProgress {
             concurrency_limit: 1,
             failure_limit: 0,
             approvals: Vec::new(),
+            successors: Vec::new(),
         }
+    }
+
+    /// Returns the name of the stage in the spec whose analysis applies, so that renaming a stage does not drop it.
+    pub(crate) fn measured_as(&self) -> &str {
+        self.successors.first().unwrap_or(&self.name)
     }
 
     pub(crate) fn has_succeeded(&self) -> bool {

@@ -253,6 +253,11 @@ impl RolloutState {
             && self.run().is_some_and(|run| run.revision != *revision)
     }
 
+    /// Returns the deadline of the catch-up that completes a rollback after success, while it is in progress (rule 57).
+    pub(crate) fn catch_up_deadline(&self) -> Option<Millis> {
+        self.run()?.failure.catch_up_deadline
+    }
+
     /// Returns the latest run if it is rolling back.
     pub(crate) fn rolling_back_run(&self) -> Option<&Run> {
         self.run().filter(|run| run.phase == RunPhase::RollingBack)

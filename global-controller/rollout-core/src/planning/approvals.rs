@@ -48,7 +48,8 @@ fn count_approvals(steps: &[Step], weight: Weight) -> usize {
 fn is_canary(state: &RolloutState, rollout: &Rollout, member: &str) -> bool {
     let is_updated = || {
         let record = state.members.get(member);
-        record.is_some_and(|record| record.run > state.header.settled_run && record.updated != UpdateStatus::No)
+        let mut records = record.into_iter().chain(record.and_then(|record| record.settled.as_deref()));
+        records.any(|record| record.run > state.header.settled_run && record.updated != UpdateStatus::No)
     };
     rollout.pipeline.stages.iter().any(|stage| stage.approvals().next().is_some()) && is_updated()
 }
@@ -83,7 +84,8 @@ pub(crate) fn has_irreplaceable_member(
     };
     let stage_of = |name: &&String| rollout.pipeline.position_of(name, inputs.labels_of(name));
     let earlier = selected.iter().filter(|name| stage_of(name) < last).count();
-    let count = earlier + weight.of(selected.iter().filter(|name| stage_of(name) == last).count());
+    // The stage needs a member even for its `approvalBefore`, because an empty optional stage is skipped.
+    let count = earlier + weight.max(Weight::MIN).of(selected.iter().filter(|name| stage_of(name) == last).count());
     let ordered = order_canaries_first(state, rollout, selected.to_vec(), inputs);
     ordered
         .iter()

@@ -37,7 +37,7 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
         strategy: Strategy { on_drift: OnDrift::Report, on_conflict: OnConflict::Reject, ..latest.strategy.clone() },
         ..Run::new(successful_run.number, payload, successful_run.started_at)
     };
-    run.set_pipeline(&latest.pipeline, |_| false);
+    run.set_pipeline(&latest.pipeline, |_| Vec::new());
     Some(run)
 }
 

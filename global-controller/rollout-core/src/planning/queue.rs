@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crds::OnNewRevision;
 
+use super::dependencies::dependency_wait;
 use crate::{DesiredState, FailureRules, Inputs, Payload, Rollout, RolloutState, Run};
 
 /// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
@@ -39,7 +40,8 @@ impl RolloutState {
         let run = self
             .run()
             .filter(|run| run.revision != *revision && !run.is_finished() && !run.is_rolled_back() && !run.restoring)?;
-        let is_expedited = self.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision);
+        let is_expedited = self.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision)
+            && dependency_wait(self, rollout, inputs).is_none();
         // A run from a store backup may be outdated, and one that was adopted without its spec cannot continue.
         let is_usable = inputs.recovery.as_ref().is_none_or(|recovery| recovery.epoch == self.header.epoch)
             && !run.pipeline.stages.is_empty()

@@ -12,21 +12,23 @@ const MAX_REMOVED_STAGES: usize = 32;
 
 impl Run {
     /// Makes the run follow `pipeline`. Stages keep their progress by name. A stage that the pipeline lacks is kept if it
-    /// `has_updated_members`, and otherwise passes its approvals on.
-    pub(crate) fn set_pipeline(&mut self, pipeline: &Arc<Pipeline>, has_updated_members: impl Fn(&str) -> bool) {
+    /// has [`successors`](StageProgress::successors), and otherwise passes its approvals on.
+    pub(crate) fn set_pipeline(&mut self, pipeline: &Arc<Pipeline>, successors: impl Fn(&str) -> Vec<String>) {
         let current = self.stages.get(self.stage_index).map(|stage| stage.name.clone());
         self.save_approvals();
         let (mut kept, mut removed) = (Vec::new(), Vec::new());
         let (mut lost_any_approval, mut lost_preceding_approval) = (false, false);
         for mut stage in std::mem::take(&mut self.stages) {
-            if let Some(spec) = pipeline.stage(&stage.name) {
+            let spec = pipeline.stage(&stage.name);
+            stage.successors = if spec.is_none() { successors(&stage.name) } else { Vec::new() };
+            if let Some(spec) = spec {
                 if stage.phase == StagePhase::Pending && lost_preceding_approval {
                     // An optional stage may be skipped together with the approval.
                     lost_preceding_approval = spec.optional;
                     stage.add_approvals([Weight::ZERO]);
                 }
                 kept.push(stage);
-            } else if has_updated_members(&stage.name) && removed.len() < MAX_REMOVED_STAGES {
+            } else if !stage.successors.is_empty() && removed.len() < MAX_REMOVED_STAGES {
                 removed.push(stage);
             } else if !stage.approvals.is_empty() {
                 (lost_any_approval, lost_preceding_approval) = (true, true);
@@ -123,11 +125,12 @@ impl Run {
     /// Skipping such a stage would hide a wrong selector, bypass an approval, or continue without any evidence.
     fn holds_if_empty(&self, index: usize) -> bool {
         let stage = self.stage_at(index);
+        // The members of a renamed stage stay under its old name.
+        let is_renamed = self.stages.iter().any(|removed| removed.successors.contains(&stage.name));
         let is_required = self.pipeline.stage(&stage.name).is_some_and(|spec| !spec.optional)
             && matches!(stage.phase, StagePhase::Pending | StagePhase::Progressing)
             && !(self.restoring || self.extending)
-// The members of a renamed stage stay under its old name.
-&& self.stages.len() == self.pipeline.stages.len();
+            && !is_renamed;
         is_required
             && (!self.stages.iter().any(StageProgress::has_succeeded) || !self.pending_approvals_of(index).is_empty())
     }

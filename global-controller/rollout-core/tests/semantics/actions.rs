@@ -152,7 +152,7 @@ fn rule_44_abort_of_finished_run_is_rejected_with_guidance() {
     let mut sim = succeeded_with_one_failure();
     assert_eq!(
         abort_outcome(&mut sim),
-        "Rejected: Run 1 has already succeeded. To roll it back, use kubectl clusterrollout rollback."
+        "Rejected: Run 1 has already succeeded. To roll it back, use the rollback command."
     );
     sim.deleted = true;
     assert!(abort_outcome(&mut sim).starts_with("Rejected: The rollout is being deleted"));

@@ -138,3 +138,17 @@ fn rule_59_expedited_revision_waits_for_dependencies_and_its_successor_is_not_ex
         sim.assert_fleet(reason, tag);
     }
 }
+
+#[test]
+fn rule_60_expedited_revision_stays_queued_until_its_dependency_has_succeeded() {
+    let mut sim = depending_on("a");
+    sim.edit(|spec| spec.queue = true);
+    sim.run_for(5);
+    set_ledger(&mut sim, ("b", 3), ("a", 1));
+    sim.release_image("v3");
+    sim.apply_action(Expedite, "v3");
+    sim.run_to_completion();
+    assert_eq!(sim.status.accepted_revision, Some(sim.revision_of("v2")));
+    set_ledger(&mut sim, ("b", 3), ("b", 3));
+    sim.assert_fleet("done", "v3");
+}

@@ -234,3 +234,48 @@ fn rule_58_only_a_user_uninstalls_the_first_revision_of_manifests() {
     first.settle();
     assert_eq!((first.phase(), first.agents["dev1"].objects.as_str()), (Phase::RolledBack, ""));
 }
+
+#[test]
+fn rule_57_rolled_back_joiner_catches_up_despite_a_pause_or_the_next_run() {
+    for paused in [true, false] {
+        let mut sim = succeeded("{}");
+        sim.join("eu2");
+        sim.settle();
+        if paused {
+            sim.edit(|spec| spec.paused = true);
+        } else {
+            start_observing(&mut sim, "v4");
+        }
+        sim.join("eu3");
+        sim.apply_action(Rollback, "v3");
+        sim.assert_fleet(if paused { "Quarantined" } else { "StageEmpty" }, "v2 v2 v2 v1");
+    }
+}
+
+#[test]
+fn rule_57_stuck_joiner_delays_the_next_run_only_until_the_deadline() {
+    let mut sim = succeeded("{mode: Manual}");
+    sim.join("eu2");
+    sim.settle();
+    start_observing(&mut sim, "v4");
+    sim.agents.get_mut("eu2").unwrap().never_healthy = true;
+    sim.apply_action(Rollback, "v3");
+    assert_eq!(sim.reason(), "RollbackBeforeUpdate");
+    sim.run_for(1300);
+    assert_eq!(sim.reason(), "StageEmpty");
+}
+
+#[test]
+fn rule_57_joiner_of_a_newer_stage_catches_up_unless_it_needs_an_approval() {
+    for (fields, tags) in [("soak: 30", "v3 v3 v3"), ("approvalBefore: Required", "v3 v3 v1")] {
+        let mut sim = succeeded("{}");
+        sim.auto_approve = true;
+        sim.set_stages(&[("dev", ""), ("eu-new", fields)]);
+        sim.release_image("v4");
+        sim.run_to_completion();
+        sim.join("eu2");
+        sim.settle();
+        sim.apply_action(Rollback, "v4");
+        sim.assert_fleet("Quarantined", tags);
+    }
+}

@@ -326,3 +326,34 @@ fn rule_55_store_loss_resumes_at_the_same_stage_and_step() {
     sim.run_to_completion();
     sim.assert_fleet("Approval", "v2 v2 v2 v2 v1");
 }
+
+#[test]
+fn rule_55_renamed_stage_keeps_its_analysis() {
+    let fields = "soak: 30s, analysis: {interval: 10s, metrics: [{name: lag, query: lag, condition: value < 1}]}";
+    let mut sim = staged("dev1 eu1", &[("dev", fields)]);
+    sim.set_analysis("{interval: 10}");
+    sim.run_for(5);
+    sim.assert_fleet("Soak", "v2 v1");
+    sim.set_stages(&[("dev-new", fields)]);
+    sim.stub_metric("lag", None, single_value(5.0));
+    sim.run_to_completion();
+    sim.assert_fleet("Quarantined", "v1 v1");
+}
+
+#[test]
+fn rule_55_renaming_a_stage_does_not_skip_the_approval_of_an_emptied_one() {
+    let mut sim = settled("dev1 eu1", &[("dev", SOAK), ("eu", APPROVAL)]);
+    sim.set_stages(&[("dev-new", SOAK), ("eu", APPROVAL)]);
+    sim.set_label("eu1", "env", "us");
+    sim.run_to_completion();
+    sim.assert_fleet("StageEmpty", "v2 v1");
+}
+
+#[test]
+fn rule_55_claims_of_another_rollout_do_not_skip_an_optional_stage_with_an_approval() {
+    let mut sim = settled("dev1 us1", &[("dev", ""), ("eu", OPTIONAL), ("us", "")]);
+    sim.join("eu1");
+    sim.claim_for("other", "eu1");
+    sim.release_image("v3");
+    sim.assert_fleet("Conflicted", "v2 v1 v2");
+}

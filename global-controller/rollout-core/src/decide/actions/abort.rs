@@ -32,7 +32,7 @@ pub(super) fn handle_abort(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         | RunPhase::Finishing => None,
         RunPhase::RollingBack if on_hold => return Ok(resume_rollback(draft, action, number)),
         RunPhase::RollingBack => Some("is already rolling back. Wait for the rollback to finish."),
-        RunPhase::Succeeded => Some("has already succeeded. To roll it back, use kubectl clusterrollout rollback."),
+        RunPhase::Succeeded => Some("has already succeeded. To roll it back, use the rollback command."),
         RunPhase::Halted => {
             Some("has finished, and healthy clusters keep the revision. To undo it, restore the previous spec.")
         }

@@ -15,6 +15,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     let Some(run) = draft.state.successful_run() else {
         let next_step = match draft.active_run() {
             Some(run) => format!("To roll back run {}, which is in progress, abort it.", run.number),
+            None if draft.state.header.accepted_revision.is_none() => "To continue, apply a new revision.".to_owned(),
             None => "To roll out an earlier revision, use undo.".to_owned(),
         };
         return Err(Rejection(format!(

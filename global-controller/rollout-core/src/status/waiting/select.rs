@@ -295,6 +295,10 @@ fn reason_before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs)
         WaitingOn::Conflicted { holders: availability.contested }
     } else if let Some(source) = missing_source(rollout, &inputs.gates) {
         WaitingOn::SourceMissing { source }
+    } else if let Some(catch_up) = state.catch_up.as_ref().filter(|_| state.catch_up_deadline().is_some()) {
+        let updated = state.planned_members().len();
+        let rolled_back = updated.saturating_sub(catch_up.pending_members(&state.members).len());
+        WaitingOn::RollbackBeforeUpdate { rolled_back, updated }
     } else if inputs.hub_fresh {
         dependency_wait(state, rollout, inputs).map_or(WaitingOn::Decision, WaitingOn::Dependency)
     } else {
