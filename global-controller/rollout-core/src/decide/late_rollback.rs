@@ -3,6 +3,8 @@
 //! The rollback undoes what the success recorded in the header. The members then count as updated again, and the usual
 //! rollback restores them.
 
+use std::collections::BTreeSet;
+
 use super::draft::Draft;
 use super::{advance, failures, gate, start};
 use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
@@ -10,7 +12,7 @@ use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::progress::rollback::members_without_known_good;
-use crate::{Campaign, FailureCause, MemberPhase, Rollout, Run, RunFailure, RunPhase};
+use crate::{Campaign, FailureCause, MemberPhase, Rollout, RolloutState, Run, RunFailure, RunPhase};
 
 /// Opens the rollback window of the latest run, or adapts its length to the spec of the same revision.
 pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
@@ -68,20 +70,14 @@ fn close_window(draft: &mut Draft<'_>, detail: &str) {
 
 /// Starts the rollback of the last successful run, and returns a description of its effect.
 pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure: RunFailure) -> String {
-    let pipeline = draft.state.successful_run().map(|run| run.pipeline.clone()).unwrap_or_default();
+    let passed = stages_of_previous_revision(&draft.state);
     let header = &mut draft.state.header;
     let Some(success) = header.last_success.take() else { return String::new() };
     let accepted = success
         .previous_revision
         .as_ref()
         .map(|revision| format!(", and revision {} is accepted again", revision.short()));
-    header.accepted_revision = success.previous_revision;
-    // The earlier revision may be older than a stage. Its members can catch up unless that would bypass an approval,
-    // or the steps of an optional stage that the revision may have skipped.
-    let is_open =
-        |name: &String| pipeline.stage(name).is_some_and(|stage| !stage.optional && stage.approvals().next().is_none());
-    header.accepted_stages.retain(|name| is_open(name) && !success.previous_stages.contains(name));
-    header.accepted_stages.extend(success.previous_stages);
+    (header.accepted_revision, header.accepted_stages) = (success.previous_revision, passed);
     header.settled_run_peak = header.highest_settled_run();
     header.settled_run = success.previous_settled_run;
     let number = success.run.as_ref().map_or(header.runs_started, |run| run.number);
@@ -105,6 +101,21 @@ pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure
         &format!("Rolling back successful run {number}: {cause}. {effect}"),
     );
     effect
+}
+
+/// Returns the stages in which members may catch up to the revision before the last success. A stage may have been named
+/// since then, so it also counts if one of its members ran that revision, unless that would bypass an approval.
+fn stages_of_previous_revision(state: &RolloutState) -> Vec<String> {
+    let Some((run, success)) = state.successful_run().zip(state.header.last_success.as_ref()) else {
+        return Vec::new();
+    };
+    let with_evidence = state
+        .records_in(run)
+        .filter(|(_, record)| record.previous_healthy_revision == success.previous_revision)
+        .filter_map(|(_, record)| run.pipeline.stage(record.stage.as_ref()?))
+        .filter(|stage| !stage.name.is_empty() && stage.approvals().next().is_none());
+    let names: BTreeSet<&String> = with_evidence.map(|stage| &stage.name).chain(&success.previous_stages).collect();
+    names.into_iter().cloned().collect()
 }
 
 /// Makes a successful run the latest one again. It gets a new number, because members have seen a later run.

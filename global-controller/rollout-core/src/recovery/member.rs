@@ -35,6 +35,9 @@ pub(crate) fn adopt_member(
         return None;
     }
     let mut record = recover_record(assignment, state, now);
+    if missed_rollback(spec, record.phase, state) {
+        return Some(adopt_as_rollback(record, spec, state, now));
+    }
     let is_from_accepted_run = accepted.is_some_and(|run| belongs_to_run(assignment, run));
     let rolls_back =
         spec.intent == Intent::Rollback || (spec.intent == Intent::Apply && must_roll_back(assignment, state));
@@ -153,21 +156,26 @@ fn must_roll_back(assignment: &RolloutAssignment, state: &RolloutState) -> bool 
     let is_finished = state.run().is_some_and(|run| {
         if belongs_to_run(assignment, run) { run.is_finished() } else { state.header.hold.is_none() }
     });
-    report.is_some_and(deadline_passed) || ((is_quarantined || missed_rollback(assignment, state)) && is_finished)
+    report.is_some_and(deadline_passed) || (is_quarantined && is_finished)
 }
 
-/// Returns whether a superseded run updated the member, and a later run was rolled back before the member uploaded its
-/// assignment. If the history of the superseded run is lost, a healthy member may be at an earlier accepted revision.
-fn missed_rollback(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
-    let spec = &assignment.spec;
+/// Returns whether an earlier run updated the member, and a later run was rolled back before the member uploaded its
+/// assignment. If the history of the earlier run is lost, a healthy member may be at an earlier accepted revision.
+fn missed_rollback(spec: &RolloutAssignmentSpec, phase: MemberPhase, state: &RolloutState) -> bool {
     let runs = state.history.runs.iter().rev().zip((1..=state.header.runs_started).rev());
     // A run that is missing from the history may have succeeded.
     let was_superseded = runs
         .take_while(|(run, number)| run.number == *number && run.outcome != Some(RunOutcome::Succeeded))
         .any(|(run, number)| number == spec.rollout.run && run.outcome == Some(RunOutcome::Superseded));
-    state.run().is_some_and(|run| run.is_finished() && run.is_rolled_back() && run.number > spec.rollout.run)
+    let is_unsettled = match phase {
+        MemberPhase::Observing => spec.previous.is_some(),
+        MemberPhase::Applying { .. } => true,
+        phase => phase.is_assigned() && was_superseded,
+    };
+    is_unsettled
+        && state.header.hold.is_none()
         && state.header.accepted_revision.as_ref() != Some(&spec.revision)
-        && (was_superseded || matches!(recover_phase(assignment, 0), MemberPhase::Applying { .. }))
+        && state.run().is_some_and(|run| run.is_finished() && run.is_rolled_back())
 }
 
 /// Returns whether the assignment's run failed but lets healthy members keep the revision.

@@ -183,3 +183,24 @@ fn rule_59_unknown_revision_and_failed_gate_cannot_be_expedited() {
     sim.assert_rejected(Expedite, "v2");
     sim.assert_fleet("GateFailed", "v2 v1");
 }
+
+#[test]
+fn rule_42_member_of_a_superseded_run_rolls_back_if_it_uploads_after_the_abort() {
+    for is_observed in [false, true] {
+        let mut sim = staged("dev1 eu1", &[("dev", "")]);
+        sim.agents.get_mut("dev1").unwrap().never_healthy = true;
+        sim.settle();
+        if !is_observed {
+            sim.set_unreachable("dev1");
+        }
+        sim.set_stages(&[("dev", ""), ("us", "")]);
+        sim.release_image("v3");
+        sim.set_unreachable("dev1");
+        sim.lose_and_adopt();
+        sim.apply_action(Abort, "v3");
+        sim.set_reachability("dev1", rollout_core::Reachability::Reachable);
+        sim.upload_all();
+        sim.settle();
+        sim.assert_fleet("Quarantined", "v1 v1");
+    }
+}
