@@ -332,7 +332,7 @@ fn advance_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &[String]
     if is_active {
         assign::assign_members(draft, CampaignKind::CatchUp, rollout);
     }
-    late_rollback::end_catch_up_priority(draft);
+    advance::end_catch_up_priority(draft);
 }
 
 /// Adds members to the catch-up that the accepted run skipped and that now have the workload.

@@ -235,3 +235,17 @@ fn start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
 fn next_catch_up_stage(run: &Run) -> Option<usize> {
     run.stages.iter().position(|stage| stage.has_succeeded() && stage.started < stage.members)
 }
+
+/// Clears [`crate::RunFailure::catch_up_deadline`] once it has passed or the catch-up has nothing more to do.
+pub(super) fn end_catch_up_priority(draft: &mut Draft<'_>) {
+    let (Some(deadline), kind) = (draft.state.catch_up_deadline(), CampaignKind::CatchUp) else { return };
+    let is_pending = deadline > draft.inputs.now
+        && draft.run(kind).is_some_and(Run::allows_catch_up)
+        && (draft.has_more
+            || can_start_wave(draft, kind)
+            || draft.tally(kind).is_some_and(|tally| !tally.is_settled()));
+    if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| !is_pending) {
+        run.failure.catch_up_deadline = None;
+        draft.has_more = true;
+    }
+}

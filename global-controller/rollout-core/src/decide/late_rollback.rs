@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::draft::Draft;
-use super::{advance, failures, gate, start};
+use super::{failures, gate, start};
 use crate::analysis::window::{manual_rollback_reason, window_failure, window_result};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
@@ -147,19 +147,5 @@ pub(super) fn complete_after_catch_up(draft: &mut Draft<'_>) {
         run.phase = RunPhase::RolledBack;
         let message = format!("Run {} rolled back: the remaining clusters now run the accepted revision", run.number);
         draft.emit_event(EventKind::Warning, "RolledBack", &message);
-    }
-}
-
-/// Clears [`RunFailure::catch_up_deadline`] once it has passed or the catch-up has nothing more to do.
-pub(super) fn end_catch_up_priority(draft: &mut Draft<'_>) {
-    let (Some(deadline), kind) = (draft.state.catch_up_deadline(), CampaignKind::CatchUp) else { return };
-    let is_pending = deadline > draft.inputs.now
-        && draft.run(kind).is_some_and(Run::allows_catch_up)
-        && (draft.has_more
-            || advance::can_start_wave(draft, kind)
-            || draft.tally(kind).is_some_and(|tally| !tally.is_settled()));
-    if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|_| !is_pending) {
-        run.failure.catch_up_deadline = None;
-        draft.has_more = true;
     }
 }
