@@ -240,14 +240,15 @@ impl WaitingOn {
 }
 
 fn format_approval(stage: &str, (step, steps): (usize, usize), members: usize, rollout: &str) -> String {
-    let (subject, flags) = match (stage, step) {
-        ("", _) => (format!("of step {step} of {steps}"), format!("--step {step}")),
-        (_, 0) => (format!("to start stage {stage}"), format!("--stage {stage} --step 0")),
-        _ => (format!("of step {step} of {steps} in stage {stage}"), format!("--stage {stage} --step {step}")),
+    let subject = match (stage, step) {
+        ("", _) => format!("of step {step} of {steps}"),
+        (_, 0) => format!("to start stage {stage}"),
+        _ => format!("of step {step} of {steps} in stage {stage}"),
     };
+    let stage_flag = if stage.is_empty() { String::new() } else { format!(" --stage {stage}") };
     let healthy = if members == 0 { String::new() } else { format!(": {} healthy", format::clusters(members)) };
     format!(
-        "Waiting for approval {subject}{healthy}. To approve, run: kubectl clusterrollout approve {rollout} {flags}"
+        "Waiting for approval {subject}{healthy}. To approve, run: kubectl clusterrollout approve {rollout}{stage_flag} --step {step}"
     )
 }
 
