@@ -216,7 +216,7 @@ impl MemberRecord {
         }
         if let Some(settled) = self.settled.take_if(|settled| settled.run > settled_run) {
             // The successful run is being rolled back.
-            *self = *settled;
+            *self = Self { drifted: self.drifted, ..*settled };
         } else if self.run <= settled_run && !self.phase.has_pending_rollback() && !self.is_unproven() {
             if self.phase.is_assigned() {
                 self.settled = Some(Box::new(Self { settled: None, ..self.clone() }));
@@ -279,5 +279,19 @@ impl AssignmentPolicy {
             Some(seconds) => (spec.on_deadline, spec.deadline_seconds) = (OnDeadline::Rollback, seconds),
             None => spec.on_deadline = OnDeadline::Hold,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_57_reopened_record_keeps_the_latest_drift_observation() {
+        let mut record = MemberRecord { phase: MemberPhase::Healthy { since: 0 }, ..MemberRecord::new(1) };
+        record.enter_run(2, 1);
+        record.drifted = true;
+        record.enter_run(3, 0);
+        assert!(record.drifted && record.settled.is_none());
     }
 }
