@@ -50,7 +50,7 @@ pub fn health(workload: &Workload) -> Health {
         uid: workload.uid.clone(),
         generation: workload.generation,
         observed_generation: workload.observed_generation,
-        images: workload.images(),
+        images: workload.images().into(),
         rewritten: workload.rewritten.clone(),
         desired: workload.desired,
         updated: workload.updated,

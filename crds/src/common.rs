@@ -4,5 +4,6 @@ pub(crate) mod api_level;
 pub(crate) mod hash;
 pub(crate) mod names;
 pub(crate) mod parsed_size;
+pub(crate) mod shared;
 pub(crate) mod text;
 pub(crate) mod time;

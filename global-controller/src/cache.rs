@@ -9,6 +9,7 @@
 
 pub(crate) mod binding;
 pub(crate) mod bus;
+pub(crate) mod changes;
 mod claims;
 pub(crate) mod enrollment;
 pub(crate) mod hub;

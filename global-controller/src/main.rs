@@ -5,6 +5,10 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use global_controller::cli;
 
+/// Unlike the system allocator, mimalloc returns the memory that a busy period has freed (ADR 62).
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// ClusterRollout hub controller: progressive delivery across Kubernetes clusters.
 #[derive(Parser)]
 #[command(version)]

@@ -1,6 +1,6 @@
-//! The decision loop, run by [`Driver`] on the leader. It handles one rollout at a time and commits each decision as
-//! one transaction. The transaction carries the leader-term fence ([`TermFence`]), so the store rejects it once another
-//! replica leads.
+//! The decision loop, run by [`Driver`] on the leader. It computes one decision at a time, and commits the decisions of
+//! different rollouts concurrently, each as one transaction. The transaction carries the leader-term fence
+//! ([`TermFence`]), so the store rejects it once another replica leads.
 //!
 //! "Member facts" are the [`MemberInfo`] of all members, which every decision takes as input.
 
@@ -11,6 +11,7 @@ pub(crate) mod epoch;
 mod events;
 mod hub_marker;
 mod hub_restore;
+mod queue;
 pub(crate) mod reachability;
 mod recorder;
 mod recovery;
@@ -24,32 +25,52 @@ use std::time::Duration;
 
 use crds::{Fence, Revision};
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use rollout_core::replay::RecordedInputs;
-use rollout_core::{Decider, Decision, InputChanges, Inputs, Map, MemberInfo, Millis, lint_decision};
+use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, Map, MemberInfo, Millis};
 use store::{Store, TermFence};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::bus::{DirtySet, Subscription};
+use crate::cache::changes::ChangeTracker;
 use crate::cache::mirror;
 use crate::cache::{Caches, SharedHub, SharedMirror, Snapshot};
 use crate::common::clock;
+use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
 use crate::context::Context;
-pub(crate) use commit::{ARCHIVE_BATCH_SIZE, RETAINED_DECISIONS};
+pub(crate) use commit::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 pub(crate) use epoch::{HubEpochStore, is_plausible_epoch};
 pub(crate) use recorder::Recorder;
 
-use commit::{Commit, DecisionBasis};
+use crate::cache::bus::Notification;
+use commit::{Commit, CommitOutcome, DecisionBasis};
 use events::EventEmitter;
 use hub_restore::MarkerChecks;
+use queue::{Priority, WorkQueue};
 
 /// Retry delay after a failed commit. After a panic or an invariant violation, the rollout waits 100 times as long.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// Interval of the full resync, which recovers from lost notifications.
+/// The shortest period in which the resync decides on every rollout without cached results.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
-/// Maximum age of the member facts within one pass over the rollouts.
-const MAX_FACTS_AGE: Duration = Duration::from_millis(100);
+/// The resync waits this long per member of a rollout before it checks the next one, which limits it to 1% of a core.
+const RESYNC_DELAY_PER_MEMBER: Duration = Duration::from_micros(500);
+/// Maximum age of the check for a hub restore while rollouts are queued and no member changes. It reads every rollout.
+const MAX_CHECK_AGE: Duration = Duration::from_millis(100);
+/// Maximum number of commits in flight. They share an fsync. More would only queue in the store, where a rollback cannot
+/// overtake them.
+const MAX_COMMITS: usize = 4;
+/// The largest batch size. Such a decision takes a few milliseconds, for which the other rollouts wait.
+const MAX_BATCH_SIZE: usize = 250;
+/// A rollout without remaining work collects changes for this many times the duration of its last decision, so that a
+/// stream of reports cannot keep the loop busy.
+const DEBOUNCE_FACTOR: u32 = 8;
+/// The limit of that delay.
+const MAX_DEBOUNCE: Duration = Duration::from_millis(250);
+/// The bytes of decision records that the store retains in memory: for all rollouts together, and at most for one.
+const DECISION_BYTES: (usize, usize) = (24 * 1024 * 1024, 4 * 1024 * 1024);
 /// How long a new leader waits for fresh lists from the hub.
 const HUB_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Poll interval while the hub cache or the store mirror is incomplete.
@@ -68,10 +89,11 @@ pub(crate) async fn run(
     }
     context.caches.deciding_since.store(0, Ordering::Relaxed);
     context.metrics.rollouts_missing.set(0);
+    context.metrics.queue_depth.set(0);
 }
 
 async fn run_term(context: &Context, epoch_store: &HubEpochStore, term_fence: TermFence) {
-    let mut changes = context.caches.bus.subscribe();
+    let mut changes = context.caches.bus.subscribe(Notification::affects_rollouts);
     loop {
         let epoch =
             epoch::ensure_epoch(&context.caches, &context.store, &context.metrics, epoch_store, term_fence).await;
@@ -121,7 +143,7 @@ enum StopReason {
     StoreRewound,
 }
 
-/// Decides on one rollout at a time, from snapshots of the caches.
+/// Decides on rollouts from snapshots of the caches.
 struct Driver<'a> {
     /// The ID of this replica.
     replica_id: &'a str,
@@ -132,20 +154,53 @@ struct Driver<'a> {
     marker_checks: MarkerChecks,
     term_fence: TermFence,
     epoch: i64,
-    /// The next requeue time of each rollout, by UID.
-    requeue_at: BTreeMap<String, Instant>,
-    recorder: Recorder,
+    queue: WorkQueue,
+    tracker: ChangeTracker,
     emitter: EventEmitter<'a>,
-    /// The latest decision for each rollout, by UID.
-    latest_decisions: BTreeMap<String, LatestDecision>,
+    /// The state of each managed rollout, by UID.
+    rollouts: BTreeMap<String, RolloutMemory>,
+    /// The UIDs that the resync has yet to check in its current pass, and the time of its next check.
+    resync: (BTreeSet<String>, Instant),
 }
 
-/// The part of a decision that the next decision for the same rollout builds on.
-struct LatestDecision {
+/// What the leader keeps in memory between the decisions for one rollout.
+#[derive(Default)]
+struct RolloutMemory {
     decider: Decider,
-    inputs: Inputs,
-    /// The store revision that the decision was based on.
-    revision: u64,
+    recorder: Recorder,
+    /// The duration of the last decision.
+    cost: Duration,
+    /// The time until which changes are collected.
+    debounce_until: Option<Instant>,
+    /// Whether a decision with the full batch size exceeded the size of a transaction.
+    needs_small_batches: bool,
+    /// An upper bound on the bytes of this leader's decision records that are not archived yet.
+    record_bytes: usize,
+}
+
+/// A decision on its way into the store.
+struct PendingCommit<'a> {
+    commit: Commit<'a>,
+    basis: DecisionBasis,
+    decision: Decision,
+    archives: bool,
+}
+
+/// A decision, and the result of committing it.
+type FinishedCommit<'a> = (Box<PendingCommit<'a>>, Result<CommitOutcome, commit::Error>);
+
+impl<'a> PendingCommit<'a> {
+    async fn run(mut self: Box<Self>) -> FinishedCommit<'a> {
+        let result = self.commit.run(&mut self.basis, &self.decision).await;
+        if self.archives
+            && result.is_ok()
+            && let Err(error) = self.commit.archive_old_decisions(self.decision.state.header.decisions).await
+        {
+            // The decision is committed regardless. A later one archives what is left.
+            tracing::debug!(uid = self.commit.uid, error = with_causes(&error), "failed to archive decisions");
+        }
+        (self, result)
+    }
 }
 
 impl<'a> Driver<'a> {
@@ -160,174 +215,259 @@ impl<'a> Driver<'a> {
             marker_checks: MarkerChecks::default(),
             term_fence,
             epoch,
-            requeue_at: BTreeMap::new(),
-            recorder: Recorder::default(),
+            queue: WorkQueue::default(),
+            tracker: ChangeTracker::default(),
             emitter: EventEmitter::new(&caches.hub, events, &metrics.events_dropped),
-            latest_decisions: BTreeMap::new(),
+            rollouts: BTreeMap::new(),
+            resync: (BTreeSet::new(), Instant::now() + RESYNC_INTERVAL),
         }
     }
 
     async fn run(&mut self, changes: &mut Subscription) -> StopReason {
         self.caches.deciding_since.store(clock::now_millis(), Ordering::Relaxed);
-        let mut dirty_uids = BTreeSet::new();
-        let mut resync_at = Instant::now();
+        let mut commits = FuturesUnordered::new();
+        // The names of the rollouts in `commits`, by UID.
+        let mut committing: BTreeMap<String, String> = BTreeMap::new();
+        let mut dirty = DirtySet { everything: true, ..DirtySet::default() };
+        let (mut members, mut checked_at, mut was_fresh) = (Map::new(), Instant::now(), true);
         loop {
-            dirty_uids.extend(self.next_batch(changes, &mut resync_at, dirty_uids.is_empty()).await);
             // Each lock is released before the next is taken.
             let is_rewound = self.caches.mirror.read().rewind_evidence.is_some();
             if is_rewound || self.caches.epoch_reported_by_members(self.epoch).is_some() {
                 return StopReason::StoreRewound;
             }
-            let (mut members, mut facts_read_at) = (self.checked_member_facts().await, Instant::now());
-            for uid in std::mem::take(&mut dirty_uids) {
-                // A pass commits decisions and can be slow, so refresh the facts to avoid deciding on stale members.
-                if facts_read_at.elapsed() > MAX_FACTS_AGE {
-                    (members, facts_read_at) = (self.checked_member_facts().await, Instant::now());
+            // No notification announces that the hub became unreachable, so it needs a timer.
+            let fresh_until = self.caches.hub.read().fresh_until().filter(|at| *at > Instant::now());
+            dirty.everything |= std::mem::replace(&mut was_fresh, fresh_until.is_some()) != was_fresh;
+            self.resync_next().await;
+            self.enqueue_affected(&dirty);
+            let next = self.queue.pop(|uid| commits.len() < MAX_COMMITS && !committing.contains_key(uid));
+            let is_missing = next.as_ref().is_some_and(|uid| self.caches.hub.read().rollout_by_uid(uid).is_none());
+            if dirty.everything
+                || is_missing
+                || self.queue.len() == 0
+                || checked_at.elapsed() > MAX_CHECK_AGE
+                || members != *self.tracker.members()
+            {
+                (members, checked_at) = (self.checked_member_facts().await, Instant::now());
+            }
+
+            let mut finished = Vec::new();
+            if let Some(uid) = &next {
+                // A deleted rollout shares the keys of its assignments with a new one of the same name.
+                let name = self.name_of(uid);
+                if committing.values().any(|other| *other == name) {
+                    self.queue.wake_at(uid, Instant::now() + RETRY_DELAY / 10);
+                } else if let Some(pending) = self.prepare_decision(uid, &members).await {
+                    // Any two changes to claims conflict, so the next decision must see this one.
+                    if pending.decision.commands.iter().any(Command::changes_claim) {
+                        finished.push(pending.run().await);
+                    } else {
+                        committing.insert(uid.clone(), name);
+                        commits.push(pending.run());
+                    }
                 }
-                match self.reconcile(&uid, &members).await {
-                    ReconcileOutcome::Requeue => drop(dirty_uids.insert(uid)),
-                    ReconcileOutcome::Done => {}
-                    ReconcileOutcome::Fenced => return StopReason::Fenced,
+            }
+            let until = self.queue.next_timer().into_iter().chain(fresh_until).fold(self.resync.1, Instant::min);
+            dirty = tokio::select! {
+                biased;
+                Some(commit) = commits.next() => {
+                    finished.push(commit);
+                    changes.take_dirty()
+                }
+                () = tokio::task::yield_now(), if next.is_some() => changes.take_dirty(),
+                dirty = changes.next(Duration::ZERO, Some(until)), if next.is_none() => dirty,
+            };
+            for commit in finished {
+                committing.remove(&commit.0.commit.uid);
+                // The commit comes back as a mirror change, which queues the rollout again.
+                if matches!(self.finish_commit(commit), ReconcileOutcome::Fenced) {
+                    return StopReason::Fenced;
                 }
             }
         }
     }
 
-    /// Returns the rollouts to reconcile now. If `wait` is set, blocks until a change arrives or a timer expires.
-    async fn next_batch(
-        &mut self,
-        changes: &mut Subscription,
-        resync_at: &mut Instant,
-        wait: bool,
-    ) -> BTreeSet<String> {
+    /// Queues the rollouts that the changes affect, and those whose timer has expired.
+    fn enqueue_affected(&mut self, dirty: &DirtySet) {
         let now = Instant::now();
-        // No notification announces that the hub became unreachable, so it needs a timer.
-        let unreachable_at = self.caches.hub.read().fresh_until().filter(|at| *at > now);
-        let next = self.requeue_at.values().copied().chain([*resync_at]).chain(unreachable_at).min();
-        let until = if wait { next } else { Some(now) };
-        let dirty = changes.next(Duration::ZERO, until).await;
-        let now = Instant::now();
-        let resync = *resync_at <= now || unreachable_at.is_some_and(|at| at <= now);
-        if resync {
-            *resync_at = now + RESYNC_INTERVAL;
-            self.latest_decisions.clear();
+        let mut uids = self.tracker.affected_rollouts(self.caches, dirty);
+        uids.extend(self.queue.take_due(now));
+        if !dirty.claims.is_empty() {
+            // A new or changed rollout may replace a missing one.
+            uids.extend(self.marker_checks.missing.keys().cloned());
+        }
+        for uid in uids {
+            let memory = self.rollouts.get(&uid);
+            if let Some(until) = memory.and_then(|memory| memory.debounce_until).filter(|until| *until > now) {
+                self.queue.wake_at(&uid, until);
+                continue;
+            }
+            let priority = if self.caches.is_rolling_back(&uid) { Priority::Rollback } else { Priority::Normal };
+            self.queue.push(uid, priority, memory.map(|memory| memory.cost).unwrap_or_default());
+        }
+        self.metrics.queue_depth.set(i64::try_from(self.queue.len()).unwrap_or(i64::MAX));
+    }
+
+    /// If its turn has come, queues the next rollout for a decision that uses no cached results.
+    async fn resync_next(&mut self) {
+        let ((remaining, next_at), now) = (&mut self.resync, Instant::now());
+        if now < *next_at {
+            return;
+        }
+        if remaining.is_empty() {
+            *remaining = self.caches.rollout_uids();
+            remaining.extend(self.rollouts.keys().cloned());
             commit::delete_expired_states(self.store, &self.caches.mirror, self.term_fence, clock::now_millis()).await;
         }
-        let mut uids = self.affected_rollouts(dirty, resync);
-        uids.extend(self.requeue_at.iter().filter(|(_, at)| **at <= now).map(|(uid, _)| uid.clone()));
-        uids
+        let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        *next_at = now + RESYNC_INTERVAL / to_u32(self.rollouts.len().max(1));
+        let Some(uid) = remaining.pop_first() else { return };
+        let (members, decided_at) = self
+            .caches
+            .mirror
+            .read()
+            .rollout(&uid)
+            .map(|stored| (stored.state.planned_members().len(), stored.state.header.decided_at))
+            .unwrap_or_default();
+        *next_at = (now + RESYNC_DELAY_PER_MEMBER * to_u32(members)).max(*next_at);
+        if let Some(memory) = self.rollouts.get_mut(&uid) {
+            (memory.decider, memory.needs_small_batches) = (Decider::default(), false);
+            // The recorded inputs would keep the reports alive that were replaced since.
+            if clock::now_millis().abs_diff(decided_at) > clock::millis(RESYNC_INTERVAL) {
+                memory.recorder.forget_committed();
+            }
+        }
+        self.queue.wake_at(&uid, now);
     }
 
-    fn affected_rollouts(&self, dirty: DirtySet, resync: bool) -> BTreeSet<String> {
-        let DirtySet {
-            everything,
-            mut rollouts,
-            assignments: _,
-            members,
-            workloads: _,
-            claims,
-            dependencies,
-            alerts,
-            leader,
-        } = dirty;
-        rollouts.extend(self.caches.hub.rollouts_overlapping(&claims));
-        rollouts.extend(self.caches.hub.read().dependents(&dependencies));
-        if !claims.is_empty() {
-            // A new or changed rollout may replace a missing one.
-            rollouts.extend(self.marker_checks.missing.keys().cloned());
-        }
-        if alerts {
-            rollouts.extend(self.caches.mirror.read().rollouts_watching_alerts().cloned());
-        }
-        if !everything && !leader && !resync && members.is_empty() {
-            return rollouts;
-        }
-        // A member change may affect any rollout with a label selector, so reconcile them all. Reports do not cause
-        // this, because they notify their own rollout.
-        rollouts.into_iter().chain(self.caches.rollout_uids()).collect()
+    fn name_of(&self, uid: &str) -> String {
+        let on_hub = self.caches.hub.read().rollout_by_uid(uid).and_then(|object| object.metadata.name.clone());
+        on_hub.or_else(|| Some(self.caches.mirror.read().rollout(uid)?.state.header.name.clone())).unwrap_or_default()
     }
 
+    /// Makes one decision for a rollout and waits for its commit.
     async fn reconcile(&mut self, uid: &str, members: &Map<MemberInfo>) -> ReconcileOutcome {
-        self.requeue_at.remove(uid);
-        let Some(rewind_evidence) = self.caches.catch_panic(uid, || self.detect_rewind(uid, members)) else {
-            return self.requeue_with_backoff(uid);
-        };
-        if let Some(evidence) = rewind_evidence {
+        match self.prepare_decision(uid, members).await {
+            Some(pending) => {
+                let finished = pending.run().await;
+                self.finish_commit(finished)
+            }
+            None => ReconcileOutcome::Done,
+        }
+    }
+
+    /// Makes one decision for a rollout. Returns `None` if there is nothing to write.
+    async fn prepare_decision(&mut self, uid: &str, members: &Map<MemberInfo>) -> Option<Box<PendingCommit<'a>>> {
+        if let Some(evidence) = self
+            .caches
+            .catch_panic(uid, || self.detect_rewind(uid, members))
+            .or_else(|| self.requeue_with_backoff(uid))?
+        {
             // The mirror shows whether the write succeeded. If it did not, the next reconcile retries.
             let _ = store_rewind::record_hub_evidence(self.store, self.term_fence, evidence).await;
-            return ReconcileOutcome::Done;
+            return None;
         }
         if !self.is_managed(uid) {
-            self.recorder.forget(uid);
             self.emitter.forget(uid);
-            self.latest_decisions.remove(uid);
-            return ReconcileOutcome::Done;
+            self.rollouts.remove(uid);
+            return None;
         }
         self.emitter.catch_up(&self.caches.mirror, self.store, uid).await;
         let started = std::time::Instant::now();
-        let Some(snapshot) = self.caches.catch_panic(uid, || self.caches.snapshot(uid, members)) else {
-            return self.requeue_with_backoff(uid);
-        };
+        let snapshot = self
+            .caches
+            .catch_panic(uid, || self.caches.snapshot(uid, members))
+            .or_else(|| self.requeue_with_backoff(uid))?;
         if let Some(until) = snapshot.postponed_until {
-            self.requeue_at.insert(uid.to_owned(), until);
-            return ReconcileOutcome::Done;
+            self.queue.wake_at(uid, until);
+            return None;
         }
-        let Some((mut basis, decision)) = self.decide(uid, snapshot) else {
-            self.metrics.observe("decide", "broken", started);
-            return self.requeue_with_backoff(uid);
-        };
-        self.metrics.observe("decide", "ok", started);
+        let decided = self.decide(uid, snapshot);
+        self.metrics.observe("decide", if decided.is_some() { "ok" } else { "broken" }, started);
+        let (basis, decision) = decided.or_else(|| self.requeue_with_backoff(uid))?;
         if let Some(at) = decision.wake_at {
-            self.requeue_at.insert(uid.to_owned(), to_instant(at, basis.now));
+            self.queue.wake_at(uid, to_instant(at, basis.now));
         }
-        let has_more = decision.has_more;
-        match self.prepare_commit(uid).run(&mut basis, &decision, &mut self.emitter).await {
-            Ok(commit::CommitOutcome::Committed { revision }) => {
-                self.record_committed(basis, &decision, revision);
-                // The commit comes back as a mirror change, which triggers another reconcile.
-                if has_more { ReconcileOutcome::Requeue } else { ReconcileOutcome::Done }
+        let (commit, memory) = (self.prepare_commit(uid), self.rollouts.get_mut(uid)?);
+        memory.cost = started.elapsed();
+        memory.debounce_until =
+            (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(memory.cost * DEBOUNCE_FACTOR));
+        let (number, is_changed) = (decision.state.header.decisions, basis.recorded_inputs.is_some());
+
+        let archives =
+            (is_changed && number.is_multiple_of(ARCHIVE_INTERVAL)) || memory.record_bytes > commit.allowance / 4 * 5;
+        if archives {
+            memory.record_bytes = memory.record_bytes.min(commit.allowance);
+        }
+        (is_changed || archives || decision.state.is_fully_deleted())
+            .then(|| Box::new(PendingCommit { commit, basis, decision, archives }))
+    }
+
+    fn finish_commit(&mut self, (pending, result): FinishedCommit<'_>) -> ReconcileOutcome {
+        let PendingCommit { commit: Commit { uid, .. }, basis, decision, .. } = *pending;
+        match result {
+            Ok(CommitOutcome::Committed { revision }) => {
+                self.record_committed(&uid, basis, &decision, revision);
+                if decision.has_more { ReconcileOutcome::Requeue } else { ReconcileOutcome::Done }
             }
-            Ok(commit::CommitOutcome::Unchanged) => ReconcileOutcome::Done,
-            Ok(commit::CommitOutcome::Fenced) => ReconcileOutcome::Fenced,
+            Ok(CommitOutcome::Unchanged) => ReconcileOutcome::Done,
+            Ok(CommitOutcome::Fenced) => ReconcileOutcome::Fenced,
             Err(error) => {
-                let span = telemetry::log_span(uid, decision.state.header.runs_started);
-                span.in_scope(|| {
-                    tracing::warn!(
-                        uid,
-                        error = crate::common::logging::with_causes(&error),
-                        "failed to commit decision"
-                    );
-                });
+                let span = telemetry::log_span(&uid, decision.state.header.runs_started);
+                span.in_scope(|| tracing::warn!(uid, error = with_causes(&error), "failed to commit decision"));
+                self.queue.wake_at(&uid, Instant::now() + RETRY_DELAY);
                 // The commit may have succeeded despite the error.
-                self.latest_decisions.remove(uid);
-                self.requeue_at.insert(uid.to_owned(), Instant::now() + RETRY_DELAY);
+                let memory = self.rollouts.entry(uid).or_default();
+                (memory.decider, memory.recorder) = Default::default();
+                memory.needs_small_batches |= matches!(error, commit::Error::Write(store::WriteError::Invalid { .. }));
                 ReconcileOutcome::Done
             }
         }
     }
 
-    fn prepare_commit<'u>(&self, uid: &'u str) -> Commit<'u>
-    where
-        'a: 'u,
-    {
-        let Self { replica_id: id, caches, store, metrics, term_fence, epoch, .. } = *self;
-        Commit { replica_id: id, hub: &caches.hub, mirror: &caches.mirror, store, metrics, term_fence, epoch, uid }
+    fn prepare_commit(&self, uid: &str) -> Commit<'a> {
+        let Self { replica_id, caches, store, metrics, term_fence, epoch, .. } = *self;
+        let (uid, allowance) = (uid.to_owned(), self.record_allowance());
+        Commit {
+            replica_id,
+            hub: &caches.hub,
+            mirror: &caches.mirror,
+            store,
+            metrics,
+            term_fence,
+            epoch,
+            uid,
+            allowance,
+        }
     }
 
-    /// Requeues a rollout after a long delay, because the controller cannot process it.
-    fn requeue_with_backoff(&mut self, uid: &str) -> ReconcileOutcome {
-        self.requeue_at.insert(uid.to_owned(), Instant::now() + RETRY_DELAY * 100);
-        ReconcileOutcome::Done
+    /// Returns the bytes of decision records that the store retains per rollout.
+    fn record_allowance(&self) -> usize {
+        DECISION_BYTES.1.min(DECISION_BYTES.0 / self.rollouts.len().max(1))
     }
 
-    /// Stores the inputs of a committed decision, so that the next decision record only needs the difference.
-    fn record_committed(&mut self, basis: DecisionBasis, decision: &Decision, revision: u64) {
-        let Some(recorded) = basis.recorded_inputs else { return };
+    /// Requeues a rollout after a long delay, because the controller cannot process it. Returns `None`.
+    fn requeue_with_backoff<T>(&mut self, uid: &str) -> Option<T> {
+        self.queue.wake_at(uid, Instant::now() + RETRY_DELAY * 100);
+        None
+    }
+
+    /// Emits the Events of a committed decision and stores its inputs, so that the next record only needs the difference.
+    fn record_committed(&mut self, uid: &str, basis: DecisionBasis, decision: &Decision, revision: u64) {
+        let Some((recorded, (record, bytes))) = basis.recorded_inputs.zip(basis.record) else { return };
+        self.emitter.emit_committed(uid, record);
         if matches!(recorded, RecordedInputs::NotReplayable { .. }) {
             self.metrics.decisions_not_replayable.inc();
         }
-        let generation = i64::try_from(revision).unwrap_or(i64::MAX);
-        self.recorder.mark_committed(recorded, decision, Fence { epoch: self.epoch, generation });
+        let fence = Fence { epoch: self.epoch, generation: i64::try_from(revision).unwrap_or(i64::MAX) };
+        let memory = self.rollouts.entry(uid.to_owned()).or_default();
+        memory.record_bytes += bytes;
+        memory.recorder.mark_committed(&recorded, bytes, decision, fence);
+        let mirror = self.caches.mirror.read();
+        let (assignments, claims) = (mirror.assignments_by_rollout(uid), mirror.claims().held_by(uid));
+        drop(mirror);
+        memory.recorder.share_with(assignments, claims);
     }
 
     /// Returns true if the driver may decide on a rollout: it has the finalizer, is being deleted, or is gone from the
@@ -344,45 +484,38 @@ impl<'a> Driver<'a> {
 
     /// Computes the next decision. A panic only affects this rollout, which is retried later.
     fn decide(&mut self, uid: &str, snapshot: Snapshot) -> Option<(DecisionBasis, Decision)> {
-        let latest = self.latest_decisions.remove(uid);
-        let (basis, decision, violations, latest) =
-            self.caches.catch_panic(uid, || self.decide_and_lint(latest, uid, snapshot))?;
+        let Snapshot { state, header_revision, claims_version, mut inputs, .. } = snapshot;
+        let allowance = self.record_allowance();
+        let mut memory = self.rollouts.remove(uid).unwrap_or_default();
+        if !memory.needs_small_batches {
+            inputs.batch_size = (self.store.max_operations() / 4).clamp(MIN_BATCH_SIZE, MAX_BATCH_SIZE);
+        }
+        let (decision, violations, recorded_inputs) = self.caches.catch_panic(uid, || {
+            let decision = memory.decider.decide(&state, &inputs);
+            let violations = memory.decider.lint(&state, &decision, &inputs);
+            let recorded = memory.recorder.record(&state, &decision, &inputs, allowance);
+            (decision, violations, recorded)
+        })?;
         if !violations.is_empty() {
             tracing::error!(uid, violations = violations.join("; "), "decision violates invariants; not committing");
             self.metrics.invariant_violations.inc();
             return None;
         }
-        self.latest_decisions.insert(uid.to_owned(), latest);
-        self.caches.incidents.clear_panic(&basis.state.header.name);
-        Some((basis, decision))
-    }
-
-    /// Computes a decision, incrementally if possible. Returns the state that it was based on, the decision, the
-    /// invariants that it violates, and what the next decision builds on.
-    fn decide_and_lint(
-        &self,
-        latest: Option<LatestDecision>,
-        uid: &str,
-        snapshot: Snapshot,
-    ) -> (DecisionBasis, Decision, Vec<String>, LatestDecision) {
-        let Snapshot { state, header_revision, revision, inputs, .. } = snapshot;
-        let reported_members = latest
-            .as_ref()
-            .filter(|before| inputs.has_only_report_changes(&before.inputs))
-            .and_then(|before| self.caches.mirror.read().members_reported_since(uid, before.revision));
-        let changes = reported_members.map_or(InputChanges::All, InputChanges::Reports);
-        let mut decider = latest.map(|before| before.decider).unwrap_or_default();
-        let decision = decider.decide(&state, &inputs, changes);
-        let violations = lint_decision(&state, &decision, &inputs);
-        let recorded = self.recorder.record(&state, &decision, &inputs);
-        let before = DecisionBasis {
-            state,
-            header_revision,
-            desired_revision: desired_revision(&inputs),
-            now: inputs.now,
-            recorded_inputs: recorded,
-        };
-        (before, decision, violations, LatestDecision { decider, inputs, revision })
+        self.rollouts.insert(uid.to_owned(), memory);
+        self.caches.incidents.clear_panic(&state.header.name);
+        let (desired_revision, now) = (desired_revision(&inputs), inputs.now);
+        Some((
+            DecisionBasis {
+                state,
+                header_revision,
+                claims_version,
+                record: None,
+                recorded_inputs,
+                desired_revision,
+                now,
+            },
+            decision,
+        ))
     }
 }
 

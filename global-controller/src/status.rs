@@ -5,6 +5,7 @@ pub mod alerts;
 mod events;
 pub(crate) mod history;
 mod members;
+mod pacing;
 mod rollouts;
 mod slots;
 mod write;
@@ -25,11 +26,14 @@ pub(crate) use events::run as events;
 
 use crate::cache::Caches;
 use crate::cache::bus::DirtySet;
+use crate::cache::bus::Notification;
+use crate::cache::changes::ChangeTracker;
 use crate::cache::hub::ObjectSize;
 use crate::cache::hub::actions::has_outcome;
 use crate::cache::mirror;
 use crate::common::backoff::Backoff;
 use crate::common::metrics::Metrics;
+use pacing::Pacer;
 use slots::{TimedOut, WriteSlots};
 
 /// Debounce interval, so that a burst of reports results in one patch.
@@ -107,6 +111,8 @@ struct Publisher<'a> {
     metrics: &'a Metrics,
     client: Client,
     slots: Arc<WriteSlots>,
+    tracker: ChangeTracker,
+    pacer: Pacer,
     writes: FuturesUnordered<BoxFuture<'a, WriteResult>>,
     /// The objects in `writes`, and whether each has changed again since its write was started.
     in_flight: BTreeMap<ObjectKey, bool>,
@@ -124,6 +130,8 @@ impl<'a> Publisher<'a> {
             metrics,
             client,
             slots: Arc::default(),
+            tracker: ChangeTracker::default(),
+            pacer: Pacer::default(),
             writes: FuturesUnordered::new(),
             in_flight: BTreeMap::new(),
             retries: BTreeMap::new(),
@@ -132,8 +140,10 @@ impl<'a> Publisher<'a> {
     }
 
     async fn run(mut self, store: &Store, lane: Lane) {
+        let is_wanted =
+            if lane == Lane::Members { Notification::affects_members } else { Notification::affects_rollouts };
         // As a stream, the subscription keeps its debounce timer when a write finishes first.
-        let changes = futures::stream::unfold(self.caches.bus.subscribe(), |mut changes| async move {
+        let changes = futures::stream::unfold(self.caches.bus.subscribe(is_wanted), |mut changes| async move {
             Some((changes.next(DEBOUNCE, None).await, changes))
         });
         let mut changes = std::pin::pin!(changes);
@@ -141,7 +151,8 @@ impl<'a> Publisher<'a> {
         // Catch up first, so that stale state does not overwrite what the previous leader published.
         mirror::catch_up(&self.caches.mirror, store).await;
         loop {
-            let next = self.waiting_retries().map(|(_, at)| at).fold(resync_at, Instant::min);
+            let next =
+                self.waiting_retries().map(|(_, at)| at).chain(self.pacer.next_turn()).fold(resync_at, Instant::min);
             let dirty = tokio::select! {
                 Some(dirty) = changes.next() => dirty,
                 () = tokio::time::sleep_until(next) => DirtySet::default(),
@@ -173,41 +184,27 @@ impl<'a> Publisher<'a> {
         waiting.map(|(object, (at, _))| (object, *at))
     }
 
-    fn affected_objects(&self, lane: Lane, dirty: DirtySet, resync: bool, now: Instant) -> BTreeSet<ObjectKey> {
-        let DirtySet {
-            everything,
-            rollouts,
-            assignments: _,
-            members,
-            workloads: _,
-            claims,
-            dependencies,
-            alerts: _,
-            leader,
-        } = dirty;
-        let is_full_resync = everything || resync || leader;
+    fn affected_objects(&mut self, lane: Lane, mut dirty: DirtySet, resync: bool, now: Instant) -> BTreeSet<ObjectKey> {
+        dirty.everything |= resync || dirty.leader;
         let due = self.waiting_retries().filter(|(_, at)| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<ObjectKey> = due.collect();
         if lane == Lane::Members {
             let hub = self.caches.hub.read();
-            let members = if is_full_resync { hub.members().map(|(name, _)| name.clone()).collect() } else { members };
+            let members =
+                if dirty.everything { hub.members().map(|(name, _)| name.clone()).collect() } else { dirty.members };
             objects.extend(members.into_iter().map(ObjectKey::Member));
             return objects;
         }
-        let claimants = self.caches.hub.rollouts_overlapping(&claims);
+        let mut rollouts = self.tracker.affected_rollouts(self.caches, &dirty);
+        rollouts.retain(|uid| self.pacer.admit(self.caches, uid));
+        objects.extend(rollouts.into_iter().chain(self.pacer.take_due(self.caches, now)).map(ObjectKey::Rollout));
         let hub = self.caches.hub.read();
-        // A member's reachability appears in the status of every rollout that includes it.
-        if is_full_resync || !members.is_empty() {
-            objects.extend(hub.rollout_uids().cloned().map(ObjectKey::Rollout));
-        }
         let with_actions: Vec<String> =
-            if is_full_resync { hub.actions().rollout_uids().cloned().collect() } else { Vec::new() };
-        for uid in rollouts.iter().chain(&with_actions) {
+            if dirty.everything { hub.actions().rollout_uids().cloned().collect() } else { Vec::new() };
+        for uid in dirty.rollouts.iter().chain(&with_actions) {
             let pending = hub.actions().for_rollout(uid).filter(|action| !has_outcome(action));
             objects.extend(pending.map(|action| ObjectKey::Action(action.name_any())));
         }
-        objects
-            .extend(rollouts.into_iter().chain(claimants).chain(hub.dependents(&dependencies)).map(ObjectKey::Rollout));
         objects
     }
 

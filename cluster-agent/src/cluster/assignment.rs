@@ -59,7 +59,7 @@ pub enum Target {
 impl From<&RolloutAssignmentSpec> for Target {
     fn from(spec: &RolloutAssignmentSpec) -> Self {
         match &spec.workload {
-            Some(workload) => Self::Workload(workload.into()),
+            Some(workload) => Self::Workload((&**workload).into()),
             None => Self::Manifests(spec.rollout.name.clone()),
         }
     }

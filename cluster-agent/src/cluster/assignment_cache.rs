@@ -76,14 +76,14 @@ impl AssignmentCache {
     /// Returns the workloads that the assignments target and that match `include`.
     pub fn workloads(&self, include: impl Fn(&AssignedWorkload) -> bool) -> BTreeSet<WorkloadTarget> {
         let assignments = self.all();
-        let workloads = assignments.iter().filter_map(|assignment| assignment.spec.workload.as_ref());
+        let workloads = assignments.iter().filter_map(|assignment| assignment.spec.workload.as_deref());
         workloads.filter(|workload| include(workload)).map(WorkloadTarget::from).collect()
     }
 
     /// Returns the rollouts whose assignments target the workload.
     pub fn rollouts_of(&self, target: &WorkloadTarget) -> Vec<String> {
         let targets_workload = |assignment: &RolloutAssignment| {
-            assignment.spec.workload.as_ref().map(WorkloadTarget::from).as_ref() == Some(target)
+            assignment.spec.workload.as_deref().map(WorkloadTarget::from).as_ref() == Some(target)
         };
         let assignments = self.store.state_filter(targets_workload);
         assignments.iter().map(|assignment| assignment.name_any()).collect()
@@ -111,6 +111,6 @@ fn references_object(spec: &RolloutAssignmentSpec, object: &crds::ObjectRef) -> 
         namespace: workload.namespace.clone(),
         name: workload.name.clone(),
     });
-    let objects = spec.manifests.iter().flat_map(crds::AssignedManifests::references);
+    let objects = spec.manifests.iter().flat_map(|manifests| manifests.references());
     spec.intent != Intent::Withdraw && workload.chain(objects).any(|reference| reference.is_same(object))
 }

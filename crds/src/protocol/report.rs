@@ -38,7 +38,7 @@ impl Report {
             rollout: rollout.name.clone(),
             rollout_uid: rollout.uid.clone(),
             run: rollout.run,
-            on_behalf_of: on_behalf_of.clone(),
+            on_behalf_of: on_behalf_of.as_deref().cloned(),
             status,
         }
     }

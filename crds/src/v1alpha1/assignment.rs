@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AssignedManifests, CLUSTER_PLACEHOLDER, Deadline, OnBehalfOf, OnDeadline, OnDrift, PodState, PreviousStateOrigin,
-    Revision, WorkloadKind, images_hash,
+    Revision, Shared, WorkloadKind, images_hash,
 };
 
 /// The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
@@ -51,7 +51,7 @@ pub struct RolloutAssignmentSpec {
     #[serde(default, skip_serializing_if = "crate::Binding::is_unset")]
     pub binding: crate::Binding,
     /// The rollout on the hub that the assignment belongs to.
-    pub rollout: AssignedRollout,
+    pub rollout: Shared<AssignedRollout>,
     /// The hash of the payload.
     pub revision: Revision,
     /// The action that the agent should take: Observe, Apply, Rollback or Withdraw.
@@ -61,13 +61,13 @@ pub struct RolloutAssignmentSpec {
     pub fence: Fence,
     /// The target workload and its images. Mutually exclusive with manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub workload: Option<AssignedWorkload>,
+    pub workload: Option<Shared<AssignedWorkload>>,
     /// The manifests or fields to apply. Mutually exclusive with workload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub manifests: Option<AssignedManifests>,
+    pub manifests: Option<Shared<AssignedManifests>>,
     /// The member cluster that the target object represents. Set only if the object is on the hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on_behalf_of: Option<OnBehalfOf>,
+    pub on_behalf_of: Option<Shared<OnBehalfOf>>,
     /// The hash (32 hexadecimal digits) of the previously observed state: the images of all containers, or the snapshot
     /// of the objects. Used only with Apply. If the live state matches neither this hash nor the assigned content, the
     /// agent applies nothing and reports PreviousChanged.
@@ -80,7 +80,7 @@ pub struct RolloutAssignmentSpec {
     /// Set if previous was recorded by a deleted rollout. It is then valid only while the cluster still runs what that
     /// rollout applied. Otherwise the agent restores nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<PreviousStateOrigin>,
+    pub inherited: Option<Shared<PreviousStateOrigin>>,
     /// Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
     /// Withdraw. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -104,7 +104,7 @@ pub struct RolloutAssignmentSpec {
 }
 
 /// A reference to the rollout and run that an assignment belongs to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedRollout {
     /// The rollout's metadata.name on the hub. If onBehalfOf is set, this is the name of the assignment instead.
@@ -118,7 +118,7 @@ pub struct AssignedRollout {
 }
 
 /// The target workload and its images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedWorkload {
     /// The kind of the workload, in apps/v1.
@@ -185,7 +185,7 @@ pub struct PreviousState {
     pub uid: String,
     /// The images of all containers of the workload, including init containers.
     #[schemars(extend("maxProperties" = 64))]
-    pub images: BTreeMap<String, String>,
+    pub images: Shared<BTreeMap<String, String>>,
     /// Whether the workload was healthy.
     pub healthy: bool,
     /// The name (32 hexadecimal digits) of the snapshot of the objects' previous state. Set only for manifests. The
@@ -397,7 +397,7 @@ pub struct WorkloadObservation {
     pub observed_generation: i64,
     /// The images of all containers, including init containers.
     #[schemars(extend("maxProperties" = 64))]
-    pub images: BTreeMap<String, String>,
+    pub images: Shared<BTreeMap<String, String>>,
     /// The requested image, by container, if an admission policy in the cluster rewrote it, for example to use a
     /// registry mirror. The stored image is in images.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -489,7 +489,7 @@ impl RolloutAssignment {
     /// Converts the assignment back to its stored form. This is the inverse of [`Self::to_hub`].
     #[must_use]
     pub fn from_hub(mut self) -> Self {
-        let Some(on_behalf_of) = self.spec.on_behalf_of.clone() else { return self };
+        let Some(on_behalf_of) = self.spec.on_behalf_of.as_deref().cloned() else { return self };
         self.rename(&on_behalf_of.member, on_behalf_of.rollout, on_behalf_of.name);
         self
     }

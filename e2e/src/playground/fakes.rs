@@ -229,7 +229,7 @@ impl FakeAgent {
                 uid: format!("{}-uid", self.name),
                 generation: self.generation,
                 observed_generation: self.generation,
-                images: self.images.clone(),
+                images: self.images.clone().into(),
                 rewritten: BTreeMap::new(),
                 desired: pods,
                 updated: pods,

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
-    Claims, Command, Decider, DesiredState, GateSettings, HubInfo, InputChanges, Inputs, Map, MemberInfo, Reachability,
+    Claims, Command, Decider, DesiredState, GateSettings, HubInfo, Inputs, Map, MemberInfo, Reachability,
     ReceivedAlerts, Recovery, RolloutState, RunPhase, Samples, lint, validate,
 };
 
@@ -33,8 +33,6 @@ struct Fleet {
     state: RolloutState,
     inputs: Inputs,
     decider: Decider,
-    /// Members that have reported since the previous decision.
-    reported: BTreeSet<String>,
     revision: i64,
     /// Members that have not yet reported on their assignment.
     pending: VecDeque<String>,
@@ -76,7 +74,7 @@ impl Fleet {
             state,
             inputs,
             decider: Decider::default(),
-            reported: BTreeSet::new(),
+
             revision: 0,
             pending: VecDeque::new(),
             durations: Default::default(),
@@ -86,7 +84,6 @@ impl Fleet {
     /// Makes and commits one decision. Returns true if more work remains.
     fn decide(&mut self) -> bool {
         self.inputs.now += 1;
-        let changes = InputChanges::Reports(std::mem::take(&mut self.reported));
         let phase = match self.state.run().map(|run| &run.phase) {
             None => 0,
             Some(RunPhase::Updating) => 1,
@@ -94,10 +91,10 @@ impl Fleet {
             Some(_) => 3,
         };
         let started = Instant::now();
-        let decision = self.decider.decide(&self.state, &self.inputs, changes);
+        let decision = self.decider.decide(&self.state, &self.inputs);
         self.durations[phase].push(started.elapsed());
         self.revision += 1;
-        self.inputs.apply_commands("checkout", &decision.commands, Fence { epoch: 1, generation: self.revision });
+        self.inputs.apply_commands(&decision.commands, Fence { epoch: 1, generation: self.revision });
         for command in decision.commands {
             if let Command::Assign { member, .. } = command {
                 self.pending.push_back(member);
@@ -118,8 +115,7 @@ impl Fleet {
             Some(WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() });
         let status =
             RolloutAssignmentStatus { fence: spec.fence, outcome, workload, ..RolloutAssignmentStatus::default() };
-        self.inputs.reports.insert(member.clone(), status);
-        self.reported.insert(member);
+        self.inputs.reports.insert(member, status);
     }
 
     /// Returns the median decision time during the wave, followed by the total time of each phase.

@@ -8,7 +8,7 @@
 //! actions ─┬─ deleted:      deletion (finish a rollback, then withdraw) ────────────────────────────────────┤
 //!          ├─ on hold:      claims (if the spec is valid) ▶ observe both campaigns ─────────────────────────┤
 //!          ├─ invalid spec: observe ▶ failures ▶ rollback, then observe ▶ failures for the catch-up ────────┤
-//!          ├─ only reports: sync spec ▶ LATEST ▶ assign ────────────────────────────────────────────────────┤
+//!          ├─ incremental:  sync spec ▶ LATEST ▶ assign ────────────────────────────────────────────────────┤
 //!          └─ otherwise:    claims, sync spec and members ▶ LATEST ▶ CATCH-UP ▶ withdraw leavers ▶ assign ──┤
 //!                                                                                                           ▼
 //! LATEST   = observe ▶ failures ▶ rollback ▶ retry ▶ advance ▶ rollback window                           finish
@@ -16,7 +16,7 @@
 //! ```
 //!
 //! `run_phases` selects the path, and each phase has its own module. LATEST acts on the latest run, and CATCH-UP on the
-//! catch-up to the previously accepted revision. The "only reports" path is an optimization of [`Decider`]: if it ends
+//! catch-up to the previously accepted revision. The incremental path is an optimization of [`Decider`]: if it ends
 //! the run or finds a member that must catch up, its result is discarded and the decision is repeated on the full path.
 //!
 //! If a phase cannot finish within the size limit of one transaction, it leaves the rest to the next decision and sets
@@ -63,9 +63,10 @@ use std::collections::BTreeSet;
 use crds::IfMissing;
 
 use crate::model::campaign::CampaignKind;
+use crate::planning::impact::{Impact, member_impact};
 use crate::recovery::is_store_behind;
 use crate::{
-    Command, Decision, DesiredState, Inputs, MemberPhase, MemberSelection, Millis, Rollout, RolloutState,
+    Command, Decision, DesiredState, Inputs, MemberPhase, MemberSelection, Rollout, RolloutState,
     select_members,
 };
 use draft::{Carryover, Draft};
@@ -77,7 +78,7 @@ pub(crate) use start::new_run;
 /// Deciding is idempotent: with unchanged inputs, deciding on the resulting state returns an equal state, no commands,
 /// and `has_more` set to false. If `has_more` is true, this holds for the last decision of the sequence.
 pub fn decide(state: &RolloutState, inputs: &Inputs) -> Decision {
-    Decider::default().decide(state, inputs, InputChanges::All)
+    Decider::default().decide(state, inputs)
 }
 
 /// Returns whether the rollout would restore the accepted revision on `members` instead of following its steps.
@@ -86,27 +87,20 @@ pub(crate) fn would_restore(state: &RolloutState, rollout: &Rollout, members: &[
     rollout.payload.iter().any(|payload| revert::restoring_campaign(&draft, rollout, payload, members).is_some())
 }
 
-/// The inputs that changed since the previous decision.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InputChanges {
-    /// Any input may have changed.
-    All,
-    /// Only these members' reports changed, apart from the effects of the previous decision's commit.
-    Reports(BTreeSet<String>),
-}
-
 /// Makes repeated decisions for one rollout incrementally, with the same results as [`decide`].
 ///
-/// Member categories are cached between decisions, so the cost of a report does not grow with the fleet.
+/// Member categories are cached between decisions, so the cost of a report or a change in reachability does not grow
+/// with the fleet. The changes are found by comparing the inputs, which is fast if their maps share structure.
 #[derive(Clone, Debug, Default)]
 pub struct Decider(Option<DecisionCache>);
 
-/// The results of a decision that remain valid for the next one if only reports change.
+/// The results of a decision that remain valid while the plan does.
 #[derive(Clone, Debug)]
 struct DecisionCache {
-    /// `(header.decisions, inputs.now)` after the cached decision. The cache is valid only while the decision counter
-    /// is unchanged and the time has not moved backward.
-    number_and_time: (u64, Millis),
+    /// `header.decisions` after the decision.
+    number: u64,
+    /// The effective inputs of the decision.
+    inputs: Inputs,
     selection: MemberSelection,
     carryover: Carryover,
 }
@@ -118,21 +112,15 @@ impl Decider {
     }
 
     /// Decides what to do next. The previous decision must have been committed, unless it changed nothing.
-    pub fn decide(&mut self, state: &RolloutState, inputs: &Inputs, changes: InputChanges) -> Decision {
+    pub fn decide(&mut self, state: &RolloutState, inputs: &Inputs) -> Decision {
         let is_queued = |state: &RolloutState| state.run_ahead_of_queue(inputs).is_some();
         let inputs = state.effective_inputs(inputs);
-        let cache = self
-            .0
-            .take()
-            .filter(|cache| cache.number_and_time.0 == state.header.decisions && inputs.now >= cache.number_and_time.1);
-        let incremental = match (changes, cache) {
-            (InputChanges::Reports(changes), Some(DecisionCache { selection, carryover, .. })) => {
-                let mut draft = Draft::incremental(state, &inputs, carryover, changes);
-                let selection = run_phases(&mut draft, Some(selection));
-                (!needs_full_scan(&draft)).then_some((draft, selection))
-            }
-            _ => None,
-        };
+        let cache = self.0.take().filter(|cache| cache.number == state.header.decisions);
+        let incremental = cache.and_then(|DecisionCache { inputs: before, selection, carryover, .. }| {
+            let mut draft = Draft::incremental(state, &inputs, carryover, changed_members(state, &before, &inputs)?);
+            let selection = run_phases(&mut draft, Some(selection));
+            (!needs_full_scan(&draft)).then_some((draft, selection))
+        });
         let (mut draft, selection) = incremental.unwrap_or_else(|| {
             let mut draft = Draft::new(state, &inputs);
             let selection = run_phases(&mut draft, None);
@@ -141,17 +129,72 @@ impl Decider {
         // When the queue is released, the next decision sees another spec.
         let is_spec_outdated = is_queued(state) != is_queued(&draft.state);
         draft.has_more |= is_spec_outdated;
-        let selection = selection.filter(|_| !is_spec_outdated && can_decide_incrementally(&draft));
+        let selection = selection
+            .filter(|_| !is_spec_outdated && !has_new_action(state, &inputs) && can_decide_incrementally(&draft));
         let (decision, mut carryover) = finish::finish_decision(draft, state);
         // Committing this decision changes the records and assignments of these members, so the next decision must
         // reexamine them.
         carryover
             .members_to_recheck
             .extend(decision.commands.iter().filter_map(affected_member).chain(&decision.changed_members).cloned());
-        let number_and_time = (decision.state.header.decisions, inputs.now);
-        self.0 = selection.map(|selection| DecisionCache { number_and_time, selection, carryover });
+        let number = decision.state.header.decisions;
+        self.0 = selection.map(|selection| DecisionCache { number, inputs, selection, carryover });
         decision
     }
+
+    /// Returns a description of every invariant that the latest decision violates. `before` and `inputs` are its arguments.
+    ///
+    /// If the run's position and membership are unchanged, the cost does not grow with the fleet.
+    pub fn lint(&self, before: &RolloutState, decision: &Decision, inputs: &Inputs) -> Vec<String> {
+        let tally = self.0.as_ref().and_then(|cache| cache.carryover.tallies.latest.as_ref());
+        crate::lint::lint_decision(before, decision, inputs, tally)
+    }
+}
+
+/// Returns the members whose progress may differ from `before`, or `None` if the plan may differ too.
+fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Option<BTreeSet<String>> {
+    // Nothing is cached about samples and alerts.
+    let Inputs {
+        now,
+        desired,
+        members,
+        assignments,
+        reports,
+        claims,
+        actions: _,
+        samples: _,
+        alerts: _,
+        gates,
+        batch_size,
+        hub_fresh,
+        leading_since,
+        hub,
+        recovery: _,
+    } = inputs;
+    // The status in `recovery` changes constantly, and is read only when the epoch or the uploads trigger an adoption.
+    let uploads =
+        |inputs: &Inputs| inputs.recovery.as_ref().map(|recovery| (recovery.epoch, recovery.assignments.clone()));
+    let is_same = (desired, claims, gates, hub) == (&before.desired, &before.claims, &before.gates, &before.hub)
+        && (*batch_size, *hub_fresh, *leading_since) == (before.batch_size, before.hub_fresh, before.leading_since)
+        && uploads(inputs) == uploads(before);
+    if !is_same || *now < before.now || has_new_action(state, inputs) {
+        return None;
+    }
+    let mut changed = BTreeSet::new();
+    for (name, old, new) in members.changes_since(&before.members) {
+        match member_impact(state, desired, name, old, new) {
+            Impact::None => {}
+            Impact::Progress => drop(changed.insert(name.clone())),
+            Impact::Plan => return None,
+        }
+    }
+    changed.extend(reports.changes_since(&before.reports).map(|(name, ..)| name.clone()));
+    changed.extend(assignments.changes_since(&before.assignments).map(|(name, ..)| name.clone()));
+    Some(changed)
+}
+
+fn has_new_action(state: &RolloutState, inputs: &Inputs) -> bool {
+    inputs.actions.iter().any(|action| state.header.handled.get(&action.uid).is_none())
 }
 
 /// Returns whether the reports triggered something that requires a scan of all members: the end of the run or of a stage,
@@ -170,9 +213,8 @@ fn can_decide_incrementally(draft: &Draft<'_>) -> bool {
         desired_payload.is_some_and(|payload| payload.content.if_missing() == IfMissing::Skip);
     let is_only_run_in_progress =
         state.run().is_some() && !draft.has_run_just_ended() && state.catch_up.is_none() && !skips_missing_workloads;
-    let has_no_action_or_restore = inputs.actions.is_empty() && inputs.hub.restored.is_none();
     is_only_run_in_progress
-        && has_no_action_or_restore
+        && inputs.hub.restored.is_none()
         && state.header.prerequisites.as_ref().is_none_or(|recorded| recorded.not_before <= inputs.now)
         && state.header.hold.is_none()
         && state.header.contested_with.is_empty()
@@ -192,7 +234,7 @@ fn affected_member(command: &Command) -> Option<&String> {
 
 /// Runs every phase except the last (`finish`). Returns the member selection if the next decision can reuse it.
 ///
-/// `cached_selection` is the previous decision's selection. It is set only if nothing but agent reports changed.
+/// `cached_selection` is the previous decision's selection. It is set only if the plan is still valid.
 fn run_phases(draft: &mut Draft<'_>, cached_selection: Option<MemberSelection>) -> Option<MemberSelection> {
     if membership::forget_rebound_members(draft) {
         return None;

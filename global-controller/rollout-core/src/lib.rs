@@ -51,9 +51,9 @@ pub use analysis::curve::{CompletedMeasurement, build_round};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest, QueryTarget};
 pub use analysis::schedule::measurements_due;
-pub use common::map::Map;
+pub use common::map::{Map, MapEntry};
 pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};
-pub use decide::{Decider, InputChanges, decide};
+pub use decide::{Decider, decide};
 pub use gate::address::{Address, AddressError, Origin};
 pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
 pub use gate::comparison::Comparison;
@@ -67,12 +67,12 @@ pub use gate::{
     Analysis, AnalysisSchedule, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, Metric, RateRule, Rule,
     SUCCESS_RATE, SUCCESS_RATE_DROP,
 };
-pub use lint::{lint, lint_approvals, lint_assignments, lint_decision};
+pub use lint::{lint, lint_approvals, lint_assignments};
 pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};
 pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
 pub use model::campaign::Campaign;
-pub use model::claims::{Claim, ClaimTable, Claims, claim_of, targets, targets_of};
-pub use model::decision::{Command, Decision, Event, EventKind, MAX_MEMBERS_PER_DECISION};
+pub use model::claims::{Claim, ClaimTable, Claims, MemberClaims, claim_of, targets, targets_of};
+pub use model::decision::{Command, Decision, Event, EventKind, MIN_BATCH_SIZE};
 pub use model::dependencies::{Dependencies, DependencyInfo, Prerequisites};
 pub use model::history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use model::hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
@@ -91,6 +91,7 @@ pub use model::state::{Header, Hold, LastSuccess, RolloutState};
 pub use model::target::{Target, TargetError};
 pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
+pub use planning::impact::{Impact, member_impact};
 pub use planning::selection::{MemberSelection, select_members};
 pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};
 pub use progress::reports::MemberProblem;

@@ -3,6 +3,7 @@
 //! A [`Campaign`] is the latest run or the catch-up, and its plan is its ordered member list. A [`Tally`] counts its
 //! members by progress.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -45,9 +46,18 @@ pub fn lint(state: &RolloutState, inputs: &Inputs) -> Vec<String> {
 ///
 /// If the run's position and membership are unchanged, only the changed members are checked, so the cost does not grow
 /// with the fleet.
-pub fn lint_decision(before: &RolloutState, decision: &Decision, inputs: &Inputs) -> Vec<String> {
+///
+/// `tally` is that of the latest run after the decision, if the caller has it. Recovery leaves none.
+pub(crate) fn lint_decision(
+    before: &RolloutState,
+    decision: &Decision,
+    inputs: &Inputs,
+    tally: Option<&Tally>,
+) -> Vec<String> {
     let state = &decision.state;
-    let mut violations = match state.run().filter(|_| is_same_position(before, state) && !is_recovering(state, inputs))
+    let mut violations = match state
+        .run()
+        .filter(|_| is_same_position(before, state) && (tally.is_some() || !is_recovering(state, inputs)))
     {
         Some(run) => {
             let changed = decision.changed_members.iter().filter_map(|name| state.members.get_key_value(name));
@@ -57,7 +67,7 @@ pub fn lint_decision(before: &RolloutState, decision: &Decision, inputs: &Inputs
         }
         None => lint(state, inputs),
     };
-    violations.extend(lint_assignments(decision, inputs));
+    violations.extend(lint_assignments_with(decision, inputs, tally));
     violations.extend(lint_approvals(before, state, inputs));
     violations
 }
@@ -68,8 +78,7 @@ pub fn lint_decision(before: &RolloutState, decision: &Decision, inputs: &Inputs
 pub fn lint_approvals(before: &RolloutState, state: &RolloutState, inputs: &Inputs) -> Vec<String> {
     let mut violations = Vec::new();
     let Some(run) = state.run() else { return violations };
-    // Restored records may list approvals that were given after the backup.
-    if run.is_failed_or_aborted() || is_recovering(before, inputs) {
+    if run.is_failed_or_aborted() {
         return violations;
     }
     let previous = before.run().filter(|previous| previous.number == run.number);
@@ -108,6 +117,8 @@ pub fn lint_approvals(before: &RolloutState, state: &RolloutState, inputs: &Inpu
             );
         }
     }
+    // Restored records may list approvals that were given after the backup.
+    violations.retain(|_| !is_recovering(before, inputs));
     violations
 }
 
@@ -233,34 +244,50 @@ fn lint_left_behind(state: &RolloutState, run: &Run, violations: &mut Vec<String
 
 /// Returns a description of every invariant that the assignments of a decision violate.
 pub fn lint_assignments(decision: &Decision, inputs: &Inputs) -> Vec<String> {
+    lint_assignments_with(decision, inputs, None)
+}
+
+fn lint_assignments_with(decision: &Decision, inputs: &Inputs, latest_tally: Option<&Tally>) -> Vec<String> {
     let mut violations = Vec::new();
     let state = &decision.state;
     let Some(latest) = &state.latest else { return violations };
     let catch_up = state.catch_up.as_ref();
     let mut new_applies = Vec::new();
+    let new_claims: BTreeSet<_> = decision
+        .commands
+        .iter()
+        .filter_map(|command| match command {
+            Command::Claim { member, target, .. } => Some((member, target)),
+            _ => None,
+        })
+        .collect();
     for command in &decision.commands {
         let Command::Assign { member, spec } = command else { continue };
         let is_apply_or_observe = matches!(spec.intent, Intent::Apply | Intent::Observe);
         // Reissuing an assignment with a new assignment fence does not update an additional member, so it is exempt
         // from these checks.
         let uploaded = inputs.recovery.as_ref().and_then(|recovery| recovery.assignments.get(member));
-        let existing = inputs.assignments.get(member).into_iter().chain(uploaded);
-        let is_reissue = existing.into_iter().any(|existing| is_same_assignment(&existing.spec, spec));
+        let existing = inputs.assignments.get(member).into_iter().chain(uploaded.map(|uploaded| &uploaded.spec));
+        let is_reissue = existing.into_iter().any(|existing| is_same_assignment(existing, spec));
         require(
             !is_apply_or_observe || is_reissue || !state.header.quarantine.contains(&spec.revision),
             &mut violations,
             || format!("{member} is assigned {} for a quarantined revision", spec.intent.as_str()),
         );
-        let is_started = latest.started_members().contains(member)
-            || catch_up.is_some_and(|campaign| campaign.started_members().contains(member));
-        require(!is_apply_or_observe || is_reissue || is_started, &mut violations, || {
+        let is_started = || {
+            latest_tally.map_or_else(
+                || latest.started_members().contains(member),
+                |tally| tally.groups.position(member).is_some(),
+            ) || catch_up.is_some_and(|campaign| campaign.started_members().contains(member))
+        };
+        require(!is_apply_or_observe || is_reissue || is_started(), &mut violations, || {
             format!("{member} is assigned {}, but its wave has not started", spec.intent.as_str())
         });
         if spec.intent == Intent::Apply && !is_reissue {
             new_applies.push((spec.rollout.run, member));
         }
         require(
-            !is_apply_or_observe || is_reissue || is_claimed(decision, inputs, member, spec),
+            !is_apply_or_observe || is_reissue || is_claimed(state, inputs, &new_claims, spec),
             &mut violations,
             || format!("{member} is assigned {} without a claim", spec.intent.as_str()),
         );
@@ -274,7 +301,9 @@ pub fn lint_assignments(decision: &Decision, inputs: &Inputs) -> Vec<String> {
         let stages: BTreeSet<usize> =
             members.map(|(_, name)| inputs.stage_of(run, name, state.members.get(*name))).collect();
         for stage in stages {
-            lint_limits(&Tally::of(campaign, &state.members, &inputs), run, stage, &mut violations);
+            let cached = latest_tally.filter(|tally| tally.is_valid_for(campaign, &inputs));
+            let tally = cached.map_or_else(|| Cow::Owned(Tally::of(campaign, &state.members, &inputs)), Cow::Borrowed);
+            lint_limits(&tally, run, stage, &mut violations);
         }
     }
     violations
@@ -286,16 +315,19 @@ fn is_same_assignment(existing: &RolloutAssignmentSpec, spec: &RolloutAssignment
 }
 
 /// Returns whether the rollout holds the claims for an assignment or takes them in the same decision.
-fn is_claimed(decision: &Decision, inputs: &Inputs, name: &str, spec: &RolloutAssignmentSpec) -> bool {
-    let uid = &decision.state.header.uid;
-    let is_ours = |required: &Target| {
-        let holder = inputs.claims.holder(name, required);
-        let takes_claim = |command: &Command| matches!(command, Command::Claim { member, target, .. } if member == name && target == required);
-        holder.is_some_and(|claim| claim.uid == *uid) || (holder.is_none() && decision.commands.iter().any(takes_claim))
+fn is_claimed(
+    state: &RolloutState,
+    inputs: &Inputs,
+    new_claims: &BTreeSet<(&String, &Target)>,
+    spec: &RolloutAssignmentSpec,
+) -> bool {
+    let is_ours = |required: &Target| match inputs.claims.holder(&spec.member, required) {
+        Some(claim) => claim.uid == state.header.uid,
+        None => new_claims.contains(&(&spec.member, required)),
     };
     match &spec.workload {
         Some(workload) => is_ours(&Target::of_assigned(workload)),
-        None => objects_of(&decision.state, spec).iter().all(is_ours),
+        None => objects_of(state, spec).iter().all(is_ours),
     }
 }
 
@@ -365,12 +397,12 @@ fn lint_members<'a>(
             format!("{name} is {:?} after the rollback", record.phase)
         });
         let assignment = inputs.assignments.get(name).filter(|assignment| {
-            let spec = &assignment.spec;
+            let spec = assignment;
             let is_expected = if assigned { spec.intent == Intent::Apply } else { spec.intent == Intent::Rollback };
             has_assignment && is_expected && spec.rollout.run == run.number && record.run == run.number
         });
         if let Some(assignment) = assignment {
-            let spec = &assignment.spec;
+            let spec = assignment;
             require(spec.revision == run.revision, violations, || {
                 format!("{name} is assigned a revision other than the run's")
             });

@@ -5,6 +5,7 @@ pub(crate) mod approvals;
 pub(crate) mod catch_up;
 pub(crate) mod claims;
 pub(crate) mod dependencies;
+pub(crate) mod impact;
 mod queue;
 pub(crate) mod selection;
 pub(crate) mod stages;

@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 
 use crds::{
     AssignedFields, ClusterScopeRolloutStatus, Content, FieldsPayload, Intent, Location, Manifest, Manifests, Phase,
-    Revision, RollbackScope, RolloutAssignment, StagePhase, StageStatus, WorkloadPayload, millis_from_time,
+    Revision, RollbackScope, RolloutAssignment, RolloutAssignmentSpec, StagePhase, StageStatus, WorkloadPayload,
+    millis_from_time,
 };
 
 use crate::model::state;
@@ -63,8 +64,8 @@ fn has_adoption_work(state: &RolloutState, inputs: &Inputs) -> bool {
 ///
 /// Only the member knows whether it received the assignment or a later one, so the assignment is neither sent nor
 /// counted.
-pub(crate) fn is_outdated(assignment: &RolloutAssignment, recovery: &Recovery) -> bool {
-    assignment.spec.fence.epoch < recovery.epoch
+pub(crate) fn is_outdated(assignment: &RolloutAssignmentSpec, recovery: &Recovery) -> bool {
+    assignment.fence.epoch < recovery.epoch
 }
 
 /// Reconstructs the state except for the member records, which are adopted one by one afterward.
@@ -374,8 +375,10 @@ impl RecoverySources<'_> {
             None => self.recovery.assignments.keys().cloned().collect(),
         };
         let assignments = self.recovery.assignments.iter();
-        let assigned: BTreeSet<&String> =
-            assignments.filter(|(_, assignment)| belongs_to_run(assignment, &run)).map(|(name, _)| name).collect();
+        let assigned: BTreeSet<&String> = assignments
+            .filter(|(_, assignment)| belongs_to_run(&assignment.spec, &run))
+            .map(|(name, _)| name)
+            .collect();
         let succeeded = run.phase == RunPhase::Succeeded;
         let is_started = |name: &String| assigned.contains(name) || (succeeded && !self.inputs.has_uploaded(name));
         let (mut members, rest): (Vec<String>, Vec<String>) = members.into_iter().partition(is_started);
@@ -410,8 +413,7 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
 }
 
 /// Returns whether the assignment belongs to this run.
-pub(crate) fn belongs_to_run(assignment: &RolloutAssignment, run: &Run) -> bool {
-    let spec = &assignment.spec;
+pub(crate) fn belongs_to_run(spec: &RolloutAssignmentSpec, run: &Run) -> bool {
     spec.rollout.run == run.number && spec.revision == run.revision && spec.intent != Intent::Withdraw
 }
 
@@ -438,7 +440,8 @@ pub(crate) fn add_to_catch_up(
     assignment: &RolloutAssignment,
     previous_record: Option<&MemberRecord>,
 ) {
-    let Some(mut catch_up) = catch_up_after_failure(state).filter(|catch_up| belongs_to_run(assignment, &catch_up.run))
+    let Some(mut catch_up) =
+        catch_up_after_failure(state).filter(|catch_up| belongs_to_run(&assignment.spec, &catch_up.run))
     else {
         return;
     };

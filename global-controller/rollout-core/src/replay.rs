@@ -18,7 +18,7 @@ pub use inputs::InputsDiff;
 pub use map_diff::MapDiff;
 pub use replayer::{ReplayOutcome, Replayer};
 
-use crate::{Decision, Inputs, MemberRecord, RolloutState};
+use crate::{Campaign, Decision, Inputs, MemberRecord, RolloutState};
 
 /// The recorded inputs of a decision.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,8 +53,10 @@ pub enum RecordingGap {
 /// Returns a hash, as 32 hexadecimal digits, of everything that a decision commits: its commands and changed records.
 pub fn digest(before: &RolloutState, decision: &Decision) -> String {
     let Decision { state, commands, changed_members, has_more, wake_at } = decision;
-    let campaigns = (&state.latest, &state.catch_up);
-    let campaigns = Some(campaigns).filter(|campaigns| *campaigns != (&before.latest, &before.catch_up));
+    let campaigns = [(&state.latest, &before.latest), (&state.catch_up, &before.catch_up)].map(|(campaign, before)| {
+        let Campaign { run, members, wave_end } = campaign.as_ref()?;
+        Some((run, wave_end, before.as_ref().is_none_or(|before| before.members != *members).then_some(members)))
+    });
     let records: Vec<(&String, Option<&MemberRecord>)> =
         changed_members.iter().map(|name| (name, state.members.get(name))).collect();
     let committed = (&state.header, campaigns, records, commands, has_more, wake_at);

@@ -12,7 +12,7 @@ use rollout_core::{
     CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, PrometheusResult, QueryTarget,
     Sample, SampleKey, build_round, measurements_due,
 };
-use store::{Op, Precondition, Store, TermFence, TxnOutcome};
+use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,13 +21,17 @@ use tracing::Instrument as _;
 use super::queries::{self, SourceQuery};
 use super::{EvalTimes, MemberQueries, Sources, members};
 use crate::cache::bus::DirtySet;
+use crate::cache::bus::Notification;
 use crate::cache::{Caches, SharedMirror};
 use crate::common::metrics::Metrics;
 use crate::common::{clock, keys, records};
 use crate::status::history;
 
-/// Number of operations per transaction, within the store's limit of 100.
+/// Number of operations per transaction, which keeps samples with long queries within the store's size limit.
 const WRITE_BATCH_SIZE: usize = 50;
+/// Finding the due measurements reads all members of a rollout, and any report asks for it again. Changes are therefore
+/// collected for this many times as long as the last search took.
+const DEBOUNCE_FACTOR: u32 = 10;
 /// Delay before retrying a round whose samples could not be written.
 const RETRY_DELAY_MILLIS: Millis = 1000;
 
@@ -77,18 +81,23 @@ enum WriteOutcome {
 
 impl RoundScheduler {
     async fn run(mut self) {
-        let mut changes = self.measurer.caches.bus.subscribe();
+        let mut changes = self.measurer.caches.bus.subscribe(Notification::affects_rollouts);
+        let mut resume_at = Instant::now();
         loop {
             let next = self.next_due_at.iter().filter(|(uid, _)| !self.is_in_flight(uid)).map(|(_, at)| *at).min();
             let until = next.map(|at| Instant::now() + duration_from_millis(at - clock::now_millis()));
+            let debounce = resume_at.saturating_duration_since(Instant::now());
             let uids = tokio::select! {
-                dirty = changes.next(Duration::ZERO, until) => self.affected_rollouts(dirty),
+                dirty = changes.next(debounce, until) => self.affected_rollouts(dirty),
                 Some(finished) = self.tasks.join_next_with_id() => match self.handle_finished(finished) {
                     Some(uids) => uids,
                     None => return,
                 },
             };
+            let started = Instant::now();
             self.start_rounds(uids);
+            resume_at =
+                Instant::now() + (started.elapsed() * DEBOUNCE_FACTOR).min(duration_from_millis(RETRY_DELAY_MILLIS));
         }
     }
 
@@ -284,7 +293,7 @@ fn sample_ops(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]
     samples.iter().filter_map(put).chain(obsolete.iter().map(delete)).collect()
 }
 
-/// Writes samples only if the rollout's header record is unchanged. If the rollout were deleted meanwhile, the samples
+/// Writes samples only if the rollout's plan record is unchanged. If the rollout were deleted meanwhile, the samples
 /// would never be cleaned up.
 async fn write_samples(
     mirror: &SharedMirror,
@@ -294,10 +303,10 @@ async fn write_samples(
     operations: Vec<Op>,
 ) -> WriteOutcome {
     for chunk in operations.chunks(WRITE_BATCH_SIZE) {
-        let Some(revision) = mirror.read().rollout(uid).map(|stored| stored.header_revision) else {
+        let Some(revision) = mirror.read().rollout(uid).map(|stored| stored.plan_revision) else {
             return WriteOutcome::Written;
         };
-        let unchanged = Precondition::AtRevision { key: keys::header(uid), revision };
+        let unchanged = records::unchanged(keys::plan(uid), revision);
         match store.txn(Some(term_fence), vec![unchanged], chunk.to_vec()).await {
             Ok(TxnOutcome::Committed { revision }) => mirror.wait_for(revision).await,
             Ok(TxnOutcome::Fenced) => return WriteOutcome::Fenced,

@@ -1,20 +1,22 @@
 //! Broadcasts change notifications to every task that derives something from the state.
 //!
 //! A notification only identifies what changed, and the subscriber reads the current state itself. Notifications may
-//! therefore be merged, duplicated or lost. A subscriber that lags does a full resync.
+//! therefore be merged or duplicated. A subscriber with too many pending changes does a full resync.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rollout_core::Target;
-use tokio::sync::broadcast;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Number of notifications that a subscriber may lag before it needs a full resync. One wave of a large fleet fits.
-const CAPACITY: usize = 4096;
+/// Number of distinct pending changes above which a subscriber needs a full resync. Every member of a large fleet fits.
+const CAPACITY: usize = 16_384;
 
 /// Identifies something that changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Notification {
     /// A rollout's hub object, records, assignments or reports changed.
     Rollout {
@@ -28,7 +30,7 @@ pub(crate) enum Notification {
         /// The rollout's name.
         rollout: String,
     },
-    /// A member's hub object, agent info or reachability changed. This may affect any rollout.
+    /// A member's hub object, agent info or reachability changed. A `ChangeTracker` finds the affected rollouts.
     Member {
         /// The member's name.
         name: String,
@@ -57,22 +59,64 @@ pub(crate) enum Notification {
     Everything,
 }
 
+impl Notification {
+    /// Returns whether the notification can affect the decisions or the status of a rollout.
+    pub fn affects_rollouts(&self) -> bool {
+        !matches!(self, Self::Assignment { .. } | Self::Workloads { .. })
+    }
+
+    /// Returns whether the notification can affect the facts or the status of a member.
+    pub fn affects_members(&self) -> bool {
+        matches!(self, Self::Member { .. } | Self::Leader | Self::Everything)
+    }
+}
+
 /// The sending side of the bus.
-#[derive(Clone, Debug)]
-pub(crate) struct Bus(broadcast::Sender<Notification>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Bus(Arc<Mutex<Vec<Weak<Inbox>>>>);
+
+/// The pending changes of one subscriber.
+#[derive(Debug)]
+struct Inbox {
+    is_wanted: fn(&Notification) -> bool,
+    dirty: Mutex<DirtySet>,
+    changed: Notify,
+}
 
 impl Bus {
     pub fn new() -> Self {
-        Self(broadcast::Sender::new(CAPACITY))
+        Self::default()
     }
 
     pub fn send(&self, notification: Notification) {
-        // Sending only fails if there are no subscribers.
-        let _ = self.0.send(notification);
+        self.send_all(&[notification]);
     }
 
-    pub fn subscribe(&self) -> Subscription {
-        Subscription { receiver: self.0.subscribe(), dirty: DirtySet { everything: true, ..DirtySet::default() } }
+    pub fn send_all(&self, notifications: &[Notification]) {
+        for inbox in self.0.lock().iter().filter_map(Weak::upgrade) {
+            let mut dirty = inbox.dirty.lock();
+            let was_empty = dirty.is_empty();
+            notifications
+                .iter()
+                .filter(|notification| (inbox.is_wanted)(notification))
+                .for_each(|wanted| dirty.add(wanted));
+            if dirty.len() > CAPACITY {
+                *dirty = DirtySet { everything: true, leader: dirty.leader, ..DirtySet::default() };
+            }
+            if was_empty && !dirty.is_empty() {
+                inbox.changed.notify_one();
+            }
+        }
+    }
+
+    /// Subscribes to the notifications for which `is_wanted` returns true.
+    pub fn subscribe(&self, is_wanted: fn(&Notification) -> bool) -> Subscription {
+        let dirty = Mutex::new(DirtySet { everything: true, ..DirtySet::default() });
+        let inbox = Arc::new(Inbox { is_wanted, dirty, changed: Notify::new() });
+        let mut inboxes = self.0.lock();
+        inboxes.retain(|inbox| inbox.strong_count() > 0);
+        inboxes.push(Arc::downgrade(&inbox));
+        Subscription(inbox)
     }
 }
 
@@ -100,8 +144,8 @@ pub(crate) struct DirtySet {
 }
 
 impl DirtySet {
-    fn add(&mut self, notification: Notification) {
-        match notification {
+    fn add(&mut self, notification: &Notification) {
+        match notification.clone() {
             Notification::Rollout { uid } => drop(self.rollouts.insert(uid)),
             Notification::Assignment { member, rollout } => drop(self.assignments.insert((member, rollout))),
             Notification::Member { name } => drop(self.members.insert(name)),
@@ -114,6 +158,15 @@ impl DirtySet {
         }
     }
 
+    fn len(&self) -> usize {
+        self.rollouts.len()
+            + self.assignments.len()
+            + self.members.len()
+            + self.workloads.len()
+            + self.claims.len()
+            + self.dependencies.len()
+    }
+
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -121,22 +174,21 @@ impl DirtySet {
 
 /// The receiving side of the bus. A new subscription starts with a full resync.
 #[derive(Debug)]
-pub(crate) struct Subscription {
-    receiver: broadcast::Receiver<Notification>,
-    dirty: DirtySet,
-}
+pub(crate) struct Subscription(Arc<Inbox>);
 
 impl Subscription {
-    /// Waits for a change or until `until`, collects further changes for `debounce`, and returns them all.
+    /// Waits for a change or until `until`, collects further changes for `debounce`, and returns them all. Canceling the
+    /// call loses no change.
     pub async fn next(&mut self, debounce: Duration, until: Option<Instant>) -> DirtySet {
-        self.drain();
-        if self.dirty.is_empty() {
+        while self.0.dirty.lock().is_empty() {
             tokio::select! {
-                received = self.receiver.recv() => self.record(received.map_err(Into::into)),
+                () = self.0.changed.notified() => {}
                 () = sleep_until(until) => return DirtySet::default(),
             }
         }
-        if !debounce.is_zero() {
+        if debounce.is_zero() {
+            tokio::task::consume_budget().await;
+        } else {
             tokio::time::sleep(debounce).await;
         }
         self.take_dirty()
@@ -144,33 +196,7 @@ impl Subscription {
 
     /// Returns the pending changes without waiting.
     pub fn take_dirty(&mut self) -> DirtySet {
-        self.drain();
-        std::mem::take(&mut self.dirty)
-    }
-
-    fn drain(&mut self) {
-        loop {
-            match self.receiver.try_recv() {
-                Ok(notification) => self.dirty.add(notification),
-                Err(broadcast::error::TryRecvError::Lagged(_)) => self.dirty.everything = true,
-                Err(broadcast::error::TryRecvError::Empty | broadcast::error::TryRecvError::Closed) => return,
-            }
-        }
-    }
-
-    fn record(&mut self, received: Result<Notification, MissedNotifications>) {
-        match received {
-            Ok(notification) => self.dirty.add(notification),
-            Err(MissedNotifications) => self.dirty.everything = true,
-        }
-    }
-}
-
-struct MissedNotifications;
-
-impl From<broadcast::error::RecvError> for MissedNotifications {
-    fn from(_: broadcast::error::RecvError) -> Self {
-        Self
+        std::mem::take(&mut self.0.dirty.lock())
     }
 }
 
@@ -188,7 +214,7 @@ mod tests {
     #[tokio::test]
     async fn lagging_subscriber_gets_full_resync() {
         let bus = Bus::new();
-        let mut subscription = bus.subscribe();
+        let mut subscription = bus.subscribe(|_| true);
         assert!(
             subscription.next(Duration::ZERO, None).await.everything,
             "a new subscription starts with a full resync"
@@ -202,7 +228,7 @@ mod tests {
     #[tokio::test]
     async fn notifications_are_merged() {
         let bus = Bus::new();
-        let mut subscription = bus.subscribe();
+        let mut subscription = bus.subscribe(|_| true);
         subscription.next(Duration::ZERO, None).await;
         for _ in 0..3 {
             bus.send(Notification::Rollout { uid: "a".to_owned() });

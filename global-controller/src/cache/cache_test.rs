@@ -127,7 +127,13 @@ fn rule_50_rollout_sees_and_follows_a_claim_on_its_hub_object_under_another_name
     caches.hub.update(|hub| hub.populate(vec![rollout("direct", 2021, &workload)], &[]));
     let [pattern, resolved] = ["app-{{cluster}}", "app-m000"]
         .map(|name| rollout_core::Target::try_from(format!("Deployment.apps/shop/{name}")).unwrap());
-    commit(&caches, vec![put(keys::claim("m000", &pattern), &json!({"uid": "u", "rollout": "on-hub"})).unwrap()]);
+    commit(
+        &caches,
+        vec![
+            put(keys::claims("u"), &json!({"uid": "u", "rollout": "on-hub", "groups": [[[pattern], ["m000"]]]}))
+                .unwrap(),
+        ],
+    );
     let claims = caches.snapshot("direct", &caches.member_facts()).inputs.claims;
     assert_eq!(claims.holder("hub", &resolved).map(|claim| claim.rollout.as_str()), Some("on-hub"));
     assert_eq!(caches.hub.rollouts_overlapping(&[pattern].into()), ["direct"]);

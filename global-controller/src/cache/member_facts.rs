@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Caches;
 use crate::cache::binding::BindingState;
+use crate::cache::bus::Notification;
 use crate::cache::bus::{Bus, Subscription};
 use crate::cache::mirror::StoredMember;
 
@@ -26,7 +27,7 @@ pub(super) struct FactsCache {
 
 impl FactsCache {
     pub(super) fn new(bus: &Bus) -> Self {
-        Self { facts: Map::new(), changes: bus.subscribe(), resync_at: Instant::now() }
+        Self { facts: Map::new(), changes: bus.subscribe(Notification::affects_members), resync_at: Instant::now() }
     }
 }
 

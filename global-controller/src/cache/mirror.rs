@@ -6,7 +6,9 @@
 mod bindings;
 mod claims;
 mod follow;
+mod interner;
 pub(crate) mod shared;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +21,9 @@ use store::KeyChange;
 pub(crate) use bindings::Bindings;
 pub(crate) use claims::ClaimIndex;
 pub(crate) use follow::{catch_up, follow};
+use interner::RecordInterner;
 pub(crate) use shared::SharedMirror;
+use table::{MemberTable, Row, remove_nested};
 
 use crate::cache::bus::Notification;
 use crate::common::keys::Key;
@@ -36,6 +40,8 @@ pub(crate) struct StoredRollout {
     /// The store revision of the header record. The next decision is only written if the header is still at this
     /// revision.
     pub header_revision: u64,
+    /// The store revision of the plan record, which changes rarely and is deleted with the header.
+    pub plan_revision: Option<u64>,
 }
 
 impl StoredRollout {
@@ -60,24 +66,6 @@ impl StoredRollout {
         }
         notifications
     }
-}
-
-/// A report with the store revision of its key.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct StoredReport {
-    pub rollout_uid: String,
-    pub status: RolloutAssignmentStatus,
-    pub revision: u64,
-}
-
-/// The reports for one rollout.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct Reports {
-    by_member: Map<RolloutAssignmentStatus>,
-    /// An index of (revision, member), for finding the latest reports without a scan.
-    by_revision: BTreeSet<(u64, String)>,
-    /// The revision at which a report was last removed.
-    removed_at: u64,
 }
 
 /// The stored records of a member.
@@ -115,16 +103,11 @@ pub(crate) struct Mirror {
     uploads: BTreeMap<String, Map<RolloutAssignment>>,
     /// Rollouts by UID.
     rollouts: BTreeMap<String, StoredRollout>,
-    /// Assignments by member and rollout name.
-    assignments: BTreeMap<String, BTreeMap<String, RolloutAssignment>>,
+    assignments: MemberTable<RolloutAssignmentSpec>,
     /// Assignments for objects on the hub, as (member, rollout name).
     hub_assignments: BTreeSet<(String, String)>,
-    /// Assignments by rollout UID and member, the form that decisions need.
-    assignments_by_rollout: BTreeMap<String, Map<RolloutAssignment>>,
-    /// Reports by member and rollout name.
-    reports: BTreeMap<String, BTreeMap<String, StoredReport>>,
-    /// Reports by rollout UID and member, the form that decisions need.
-    reports_by_rollout: BTreeMap<String, Reports>,
+    reports: MemberTable<RolloutAssignmentStatus>,
+    interner: RecordInterner,
     members: BTreeMap<String, StoredMember>,
     /// Members that hold assignments that the store never issued.
     members_ahead: BTreeMap<String, AheadRecord>,
@@ -161,22 +144,13 @@ impl Mirror {
     }
 
     /// Returns the assignments of a rollout, by member.
-    pub fn assignments_by_rollout(&self, uid: &str) -> Map<RolloutAssignment> {
-        self.assignments_by_rollout.get(uid).cloned().unwrap_or_default()
+    pub fn assignments_by_rollout(&self, uid: &str) -> Map<RolloutAssignmentSpec> {
+        self.assignments.of_rollout(uid)
     }
 
     /// Returns the reports for a rollout, by member.
     pub fn reports_by_rollout(&self, uid: &str) -> Map<RolloutAssignmentStatus> {
-        self.reports_by_rollout.get(uid).map(|reports| reports.by_member.clone()).unwrap_or_default()
-    }
-
-    /// Returns the members whose report for a rollout changed after `revision`, or `None` if that is unknown and any of
-    /// them may have changed.
-    pub fn members_reported_since(&self, uid: &str, revision: u64) -> Option<BTreeSet<String>> {
-        let reports = self.reports_by_rollout.get(uid)?;
-        let later_reports = reports.by_revision.range((revision.saturating_add(1), String::new())..);
-        let is_known = reports.removed_at <= revision && self.consistent_from <= revision;
-        is_known.then(|| later_reports.map(|(_, member)| member.clone()).collect())
+        self.reports.of_rollout(uid)
     }
 
     /// Returns the uploaded assignments of a rollout that are not processed yet, by member.
@@ -213,33 +187,34 @@ impl Mirror {
     }
 
     /// Returns a member's assignments, by rollout name.
-    pub fn assignments_of(&self, member: &str) -> impl Iterator<Item = (&String, &RolloutAssignment)> {
-        self.assignments.get(member).into_iter().flatten()
+    pub fn assignments_of(&self, member: &str) -> impl Iterator<Item = (&String, &RolloutAssignmentSpec)> {
+        self.assignments.of_member(member).iter().map(|row| (&row.rollout.name, row.value()))
     }
 
     /// Returns the assignments for objects on the hub.
-    pub fn hub_assignments(&self) -> impl Iterator<Item = &RolloutAssignment> {
+    pub fn hub_assignments(&self) -> impl Iterator<Item = &RolloutAssignmentSpec> {
         self.hub_assignments.iter().filter_map(|(member, rollout)| self.assignment(member, rollout))
     }
 
     /// Returns true if the assignment is for an object on the hub.
     pub fn is_on_hub(&self, member: &str, rollout: &str) -> bool {
-        self.assignment(member, rollout).is_some_and(|assignment| assignment.spec.on_behalf_of.is_some())
+        !self.hub_assignments.is_empty()
+            && self.assignment(member, rollout).is_some_and(|assignment| assignment.on_behalf_of.is_some())
     }
 
     /// Returns one assignment.
-    pub fn assignment(&self, member: &str, rollout: &str) -> Option<&RolloutAssignment> {
-        self.assignments.get(member)?.get(rollout)
+    pub fn assignment(&self, member: &str, rollout: &str) -> Option<&RolloutAssignmentSpec> {
+        self.assignments.get(member, rollout).map(Row::value)
     }
 
     /// Returns the key of every assignment, as (member, rollout name).
     pub fn all_assignments(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.assignments.iter().flat_map(|(member, all)| all.keys().map(move |rollout| (member, rollout)))
+        self.assignments.keys()
     }
 
     /// Returns one report.
-    pub fn report(&self, member: &str, rollout: &str) -> Option<&StoredReport> {
-        self.reports.get(member)?.get(rollout)
+    pub fn report(&self, member: &str, rollout: &str) -> Option<&Row<RolloutAssignmentStatus>> {
+        self.reports.get(member, rollout)
     }
 
     /// Returns the stored records of a member.
@@ -291,14 +266,17 @@ impl Mirror {
             }
             Some(Key::Hub) => {
                 self.hub_record_revision = value.map(|_| revision);
-                self.hub_record = value.and_then(|value| decode(key, value)).unwrap_or_default();
-                vec![Notification::Everything]
+                let old = std::mem::replace(&mut self.hub_record, decode_value(key, value).unwrap_or_default());
+                // The marker advances with every new rollout, and is no input of a decision.
+                let is_same = (old.accepted, &old.restored) == (self.hub_record.accepted, &self.hub_record.restored);
+                if is_same { Vec::new() } else { vec![Notification::Everything] }
             }
             Some(Key::Header { uid }) => self.apply_header(key, uid, value, revision),
             Some(Key::Plan { uid }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
                     let plan: PlanRecord = value.and_then(|value| decode(key, value)).unwrap_or_default();
                     plan.write_to(&mut stored.state);
+                    stored.plan_revision = value.map(|_| revision);
                 }
                 rollout_changed(uid)
             }
@@ -315,7 +293,9 @@ impl Mirror {
             }
             Some(Key::Member { uid, member }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
-                    set_shared(&mut stored.state.members, member, value.and_then(|value| decode(key, value)));
+                    let mut record = decode_value(key, value);
+                    record.iter_mut().for_each(|record| self.interner.intern_record(record));
+                    set_shared(&mut stored.state.members, member, record);
                 }
                 rollout_changed(uid)
             }
@@ -352,10 +332,13 @@ impl Mirror {
             Some(Key::UploadedAssignment { member, rollout }) => {
                 self.apply_upload(member, rollout, value.and_then(|value| decode(key, value)))
             }
-            Some(Key::Claim { member, target }) => {
-                let claim = value.and_then(|value| decode(key, value));
-                self.claims.set(member, &target, claim, revision);
-                vec![Notification::Claims { target }]
+            Some(Key::ClaimsVersion) => {
+                self.claims.version = value.map(|_| revision);
+                Vec::new()
+            }
+            Some(Key::Claims { uid }) => {
+                let targets = self.claims.set(uid, decode_value(key, value).as_ref());
+                targets.into_iter().map(|target| Notification::Claims { target }).collect()
             }
             Some(Key::Retained { uid, member }) => {
                 self.retained.set(uid, member, decode_value(key, value));
@@ -404,6 +387,7 @@ impl Mirror {
         let stored = self.rollouts.entry(uid.to_owned()).or_insert_with(|| StoredRollout {
             state: RolloutState::new(&record.header.name, &record.header.uid),
             header_revision: revision,
+            plan_revision: None,
         });
         stored.header_revision = revision;
         stored.update(uid, |state| record.write_to(state))
@@ -421,54 +405,28 @@ impl Mirror {
         spec: Option<RolloutAssignmentSpec>,
         revision: u64,
     ) -> Vec<Notification> {
-        let before = remove_nested(&mut self.assignments, member, name);
-        let mut notifications = vec![Notification::Assignment { member: member.to_owned(), rollout: name.to_owned() }];
-        if let Some(before) = before {
-            self.hub_assignments.remove(&(member.to_owned(), name.to_owned()));
-            remove_shared(&mut self.assignments_by_rollout, &before.spec.rollout.uid, member);
-            notifications.push(Notification::Rollout { uid: before.spec.rollout.uid });
-        }
-        if let Some(mut spec) = spec {
+        let key = (member.to_owned(), name.to_owned());
+        self.hub_assignments.remove(&key);
+        let row = spec.map(|mut spec| {
             spec.fence.generation = i64::try_from(revision).unwrap_or(i64::MAX);
-            let assignment = build_assignment(name, spec);
-            let uid = assignment.spec.rollout.uid.clone();
-            self.assignments_by_rollout.entry(uid.clone()).or_default().insert(member.to_owned(), assignment.clone());
-            if assignment.spec.on_behalf_of.is_some() {
-                self.hub_assignments.insert((member.to_owned(), name.to_owned()));
-            }
-            insert_nested(&mut self.assignments, member, name, assignment);
-            notifications.push(Notification::Rollout { uid });
-        }
-        notifications
+            self.interner.intern_assignment(&mut spec);
+            self.hub_assignments.extend(spec.on_behalf_of.is_some().then(|| key.clone()));
+            (spec.rollout.clone(), spec)
+        });
+        let rollouts =
+            self.assignments.set(member, name, row, revision).into_iter().map(|uid| Notification::Rollout { uid });
+        rollouts.chain([Notification::Assignment { member: key.0, rollout: key.1 }]).collect()
     }
 
     fn apply_report(&mut self, member: &str, name: &str, report: Option<Report>, revision: u64) -> Vec<Notification> {
-        let before = remove_nested(&mut self.reports, member, name);
-        let mut notifications = Vec::new();
-        if let Some(before) = before {
-            if let Some(reports) = self.reports_by_rollout.get_mut(&before.rollout_uid) {
-                reports.by_member.remove(member);
-                reports.by_revision.remove(&(before.revision, member.to_owned()));
-                if report.as_ref().is_none_or(|report| report.rollout_uid != before.rollout_uid) {
-                    reports.removed_at = revision;
-                }
-                if reports.by_member.is_empty() {
-                    self.reports_by_rollout.remove(&before.rollout_uid);
-                }
-            }
-            notifications.push(Notification::Rollout { uid: before.rollout_uid });
-        }
-        if let Some(Report { rollout_uid: uid, status, .. }) = report {
-            // The index is dropped when it becomes empty, so removals before this first report are no longer known.
-            let empty = || Reports { removed_at: revision, ..Reports::default() };
-            let reports = self.reports_by_rollout.entry(uid.clone()).or_insert_with(empty);
-            reports.by_member.insert(member.to_owned(), status.clone());
-            reports.by_revision.insert((revision, member.to_owned()));
-            insert_nested(&mut self.reports, member, name, StoredReport { rollout_uid: uid.clone(), status, revision });
-            notifications.push(Notification::Rollout { uid });
-        }
-        notifications.push(Notification::Workloads { member: member.to_owned() });
-        notifications
+        let row = report.map(|Report { rollout: name, rollout_uid: uid, run, mut status, .. }| {
+            let mut rollout = crds::AssignedRollout { name, uid, run }.into();
+            self.interner.intern_report(&mut rollout, &mut status);
+            (rollout, status)
+        });
+        let rollouts =
+            self.reports.set(member, name, row, revision).into_iter().map(|uid| Notification::Rollout { uid });
+        rollouts.chain([Notification::Workloads { member: member.to_owned() }]).collect()
     }
 
     fn apply_upload(&mut self, member: &str, name: &str, assignment: Option<RolloutAssignment>) -> Vec<Notification> {
@@ -479,7 +437,7 @@ impl Mirror {
             self.uploads.iter().filter(|(_, assignments)| has_name(assignments)).map(|(uid, _)| uid.clone()).collect();
         let mut notifications = Vec::new();
         for uid in before {
-            remove_shared(&mut self.uploads, &uid, member);
+            remove_nested(&mut self.uploads, &uid, member);
             notifications.push(Notification::Rollout { uid });
         }
         if let Some(assignment) = assignment {
@@ -527,27 +485,6 @@ fn set_shared<V: Clone>(map: &mut Map<V>, key: &str, value: Option<V>) {
         Some(value) => map.insert(key.to_owned(), value),
         None => drop(map.remove(key)),
     }
-}
-
-fn remove_shared<V: Clone>(maps: &mut BTreeMap<String, Map<V>>, outer: &str, inner: &str) {
-    let Some(inner_map) = maps.get_mut(outer) else { return };
-    inner_map.remove(inner);
-    if inner_map.is_empty() {
-        maps.remove(outer);
-    }
-}
-
-fn insert_nested<V>(map: &mut BTreeMap<String, BTreeMap<String, V>>, outer: &str, inner: &str, value: V) {
-    map.entry(outer.to_owned()).or_default().insert(inner.to_owned(), value);
-}
-
-fn remove_nested<V>(map: &mut BTreeMap<String, BTreeMap<String, V>>, outer: &str, inner: &str) -> Option<V> {
-    let inner_map = map.get_mut(outer)?;
-    let removed = inner_map.remove(inner);
-    if inner_map.is_empty() {
-        map.remove(outer);
-    }
-    removed
 }
 
 #[cfg(test)]

@@ -37,8 +37,8 @@ pub(crate) struct Snapshot {
     /// The store revision of the header, or `None` if nothing is stored yet. A decision only commits if it is
     /// unchanged.
     pub header_revision: Option<u64>,
-    /// The snapshot is at least as new as this store revision.
-    pub revision: u64,
+    /// The store revision of the last change to any claim. A decision that changes claims only commits if it is unchanged.
+    pub claims_version: Option<u64>,
     /// All other inputs of a decision.
     pub inputs: Inputs,
     /// False while the spec is waiting for validation. `inputs.desired` is then invalid, which must not be published.
@@ -98,6 +98,7 @@ impl Caches {
             samples: mirror.samples(uid),
             alerts: if state.watches_alerts() { mirror.alerts().clone() } else { ReceivedAlerts::new() },
             gates,
+            batch_size: rollout_core::MIN_BATCH_SIZE,
             hub_fresh,
             leading_since: self.deciding_since.load(Ordering::Relaxed),
             hub: HubInfo {
@@ -117,7 +118,7 @@ impl Caches {
             }),
             desired,
         };
-        let revision = mirror.revision;
+        let claims_version = mirror.claims().version;
         drop(mirror);
         let (mut inputs, competitor_unvalidated_since) = self.add_reserved_claims(inputs, &state);
         let unvalidated_since = object.and_then(HubRollout::unvalidated_since);
@@ -131,7 +132,7 @@ impl Caches {
             None => competitor_unvalidated_since.and_then(|since| upcoming(since + MAX_VALIDATION_WAIT)),
         };
         let is_validated = unvalidated_since.is_none();
-        Snapshot { state, header_revision, revision, inputs, is_validated, postponed_until }
+        Snapshot { state, header_revision, claims_version, inputs, is_validated, postponed_until }
     }
 
     /// Returns the state of the rollouts that `object` depends on.
@@ -236,7 +237,7 @@ impl Caches {
         }
         // The new assignments would overwrite withdrawals that another agent has not received yet.
         let has_other_location = |member: &&String| {
-            let assignment = mirror.assignment(member, &rollout.name).map(|assignment| &assignment.spec);
+            let assignment = mirror.assignment(member, &rollout.name).map(|assignment| assignment);
             assignment.is_some_and(|spec| spec.rollout.uid != rollout.uid && spec.on_behalf_of.is_some() != is_on_hub)
         };
         if let Some(member) = members.keys().find(has_other_location) {
@@ -250,6 +251,17 @@ impl Caches {
             problem(format!(
                 "{count} clusters are selected, but the hub's agent manages at most {MAX_HUB_OBJECTS} objects"
             ))
+        })
+    }
+
+    /// Returns whether a rollout is rolling back, or a user has asked it to.
+    pub fn is_rolling_back(&self, uid: &str) -> bool {
+        let (hub, mirror) = (self.hub.read(), self.mirror.read());
+        let run = mirror.rollout(uid).and_then(|stored| stored.state.run());
+        run.is_some_and(|run| {
+            matches!(run.phase, RunPhase::RollingBack | RunPhase::Finishing)
+                || run.failure.catch_up_deadline.is_some()
+                || hub.actions().pending(uid).iter().any(starts_rollback)
         })
     }
 

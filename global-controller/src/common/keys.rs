@@ -21,7 +21,8 @@
 //! | `clusters/<member>/problem` | `AgentProblem`: the error that blocks the member's agent |
 //! | `enrollments/<member>` | `EnrollmentRecord`: the time and key of the member's last enrollment |
 //! | `uploads/<member>/<rollout>` | `RolloutAssignment` uploaded by the member, until it is processed |
-//! | `claims/<member>/<kind>/<namespace>/<name>` | `Claim`: the rollout that may change the object |
+//! | `meta/claims` | no content; written with every change to claims, so that its revision orders them |
+//! | `claims/<uid>` | `ClaimsRecord`: the objects that the rollout may change, by member |
 //! | `retained/<uid>/<member>` | `RetainedState`: the previous state that a deleted rollout left |
 //! | `samples/<uid>/<metric>/<member>` | `Sample` of a metric |
 //! | `alerts/<fingerprint>` | an alert received from an Alertmanager, or under `lost-<time>` the record of dropped alerts |
@@ -34,7 +35,7 @@
 //! prefix `+` if it is measured in the background.
 
 use crds::Revision;
-use rollout_core::{SampleKey, Target};
+use rollout_core::SampleKey;
 
 /// The key of the epoch.
 pub(crate) const EPOCH: &str = "meta/epoch";
@@ -44,6 +45,8 @@ pub(crate) const RECOVERY: &str = "meta/recovery";
 pub(crate) const HUB: &str = "meta/hub";
 /// The key of the evidence of a store rewind.
 pub(crate) const REWIND: &str = "meta/rewind";
+/// The key that every change to claims writes.
+pub(crate) const CLAIMS_VERSION: &str = "meta/claims";
 /// The prefix of all assignments.
 pub(crate) const ASSIGNMENTS: &str = "assignments/";
 /// The prefix of all decisions.
@@ -83,7 +86,8 @@ pub(crate) enum Key<'a> {
     Sighting { member: &'a str },
     Enrollment { member: &'a str },
     UploadedAssignment { member: &'a str, rollout: &'a str },
-    Claim { member: &'a str, target: Target },
+    ClaimsVersion,
+    Claims { uid: &'a str },
     Retained { uid: &'a str, member: &'a str },
     Sample { uid: &'a str, key: SampleKey },
     Alert { fingerprint: &'a str },
@@ -129,10 +133,8 @@ impl<'a> Key<'a> {
             ["clusters", member, "problem"] => Self::Problem { member },
             ["enrollments", member] => Self::Enrollment { member },
             ["uploads", member, rollout] => Self::UploadedAssignment { member, rollout },
-            ["claims", member, kind, namespace, name] => {
-                let (kind, namespace, name) = ((*kind).to_owned(), (*namespace).to_owned(), (*name).to_owned());
-                Self::Claim { member, target: Target { kind, namespace, name } }
-            }
+            ["meta", "claims"] => Self::ClaimsVersion,
+            ["claims", uid] => Self::Claims { uid },
             ["retained", uid, member] => Self::Retained { uid, member },
             ["samples", uid, metric, member] => {
                 let member = (*member != NO_MEMBER).then_some(*member);
@@ -217,8 +219,8 @@ pub(crate) fn uploaded_assignment(member: &str, rollout: &str) -> String {
     format!("uploads/{member}/{rollout}")
 }
 
-pub(crate) fn claim(member: &str, target: &Target) -> String {
-    format!("claims/{member}/{target}")
+pub(crate) fn claims(uid: &str) -> String {
+    format!("claims/{uid}")
 }
 
 pub(crate) fn retained(uid: &str, member: &str) -> String {
@@ -248,11 +250,6 @@ pub(crate) fn decision(uid: &str, number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn checkout() -> Target {
-        let part = str::to_owned;
-        Target { kind: part("Deployment.apps"), namespace: part("shop"), name: part("checkout") }
-    }
 
     fn metric_key(member: Option<&str>) -> SampleKey {
         SampleKey { metric: "success-rate".to_owned(), member: member.map(str::to_owned), background: false }
@@ -284,7 +281,7 @@ mod tests {
             (report("m", "r"), Key::Report { member: "m", rollout: "r" }),
             (info("m"), Key::Info { member: "m" }),
             (reachability("m"), Key::Reachability { member: "m" }),
-            (claim("m", &checkout()), Key::Claim { member: "m", target: checkout() }),
+            (claims("u"), Key::Claims { uid: "u" }),
             (sample("u", &metric_key(Some("m"))), Key::Sample { uid: "u", key: metric_key(Some("m")) }),
             (sample("u", &metric_key(None)), Key::Sample { uid: "u", key: metric_key(None) }),
             (sample("u", &background_key(Some("m"))), Key::Sample { uid: "u", key: background_key(Some("m")) }),

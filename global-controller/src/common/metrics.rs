@@ -131,6 +131,8 @@ pub(crate) struct Metrics {
     pub recoveries: Counter,
     /// Rollouts that are on hold because they disappeared from the hub.
     pub rollouts_missing: Gauge,
+    /// Rollouts that are waiting for their turn in the decision loop.
+    pub queue_depth: Gauge,
     /// Reports and uploads rejected for an implausible epoch.
     pub epochs_rejected: Family<MemberLabels, Counter>,
     /// Times that a member reported an assignment that the store never issued.
@@ -181,6 +183,7 @@ impl Metrics {
             reports: Counter::default(),
             recoveries: Counter::default(),
             rollouts_missing: Gauge::default(),
+            queue_depth: Gauge::default(),
             epochs_rejected: Family::default(),
             members_ahead: Family::default(),
             requests_rejected: Family::default(),
@@ -216,6 +219,7 @@ impl Metrics {
         }
         let help = "Rollouts that are on hold because they disappeared from the hub";
         registry.register("rollouts_missing", help, metrics.rollouts_missing.clone());
+        registry.register("queue_depth", "Rollouts that are waiting for a decision", metrics.queue_depth.clone());
         let help = "1 for each hub object that is unreadable or makes the controller panic";
         registry.register("hub_objects_unreadable", help, metrics.hub_objects_unreadable.clone());
         let help = "Member reports and uploads rejected for an implausible epoch";

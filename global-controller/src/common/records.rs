@@ -1,18 +1,29 @@
 //! Store record types that the controller defines, and helpers to encode and decode records.
 
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use crds::{DecisionRecord, Fence, RecordedEvent};
 use mtls::{Peer, Role};
 use rollout_core::replay::RecordedInputs;
-use rollout_core::{Campaign, Command, Decision, Event, Header, Millis, RolloutState, Run};
+use rollout_core::{
+    Campaign, Claim, ClaimTable, Command, Decision, Event, Header, MemberClaims, Millis, RolloutState, Run, Target,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
 
 /// The `MemberCluster` annotation that holds "NAME/SECONDS": the member's name and [`EnrollmentRecord::enrolled_at`]. The
 /// name keeps the annotation from applying to a copy of the object.
 pub(crate) const ENROLLMENT_ANNOTATION: &str = "rollout.example.com/enrolled-at";
+
+/// The first byte of a compressed value, followed by the size and an LZ4 block. JSON never starts with it.
+const COMPRESSED: u8 = 0;
+/// The size from which [`put_compressed`] compresses. Smaller values stay readable with `etcdctl`.
+const MIN_COMPRESSED_BYTES: usize = 2048;
+/// The maximum number of claims that a decision record lists. A decision can take thousands.
+const MAX_LISTED_CLAIMS: usize = 20;
 
 /// The header record, which every decision writes: the state that outlives runs, and the latest run without its
 /// members.
@@ -68,6 +79,55 @@ impl PlanRecord {
             (latest.members, latest.wave_end) = (self.members, self.wave_end);
         }
         state.catch_up = self.catch_up;
+    }
+}
+
+/// All claims of one rollout. Its size grows with objects plus members, not with their product.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClaimsRecord {
+    #[serde(flatten)]
+    pub holder: Claim,
+    /// Pairs of objects and the members in which exactly these objects are claimed. Usually there is one.
+    pub groups: Vec<(BTreeSet<Target>, Vec<String>)>,
+}
+
+impl ClaimsRecord {
+    /// Returns the record of the claims in `held` after the holder's `commands`, or `None` if no claim is left.
+    pub fn after(held: &ClaimTable, commands: &[Command]) -> Option<Self> {
+        let mut holder = held.values().next().and_then(|claims| claims.values().next());
+        let mut by_member: BTreeMap<&String, BTreeSet<&Target>> =
+            held.iter().map(|(member, claims)| (member, claims.keys().collect())).collect();
+        for command in commands {
+            match command {
+                Command::Claim { member, target, claim } => {
+                    holder = Some(claim);
+                    by_member.entry(member).or_default().insert(target);
+                }
+                Command::Release { member, target } => drop(by_member.entry(member).or_default().remove(target)),
+                _ => {}
+            }
+        }
+        let mut groups: BTreeMap<BTreeSet<&Target>, Vec<String>> = BTreeMap::new();
+        for (member, targets) in by_member.into_iter().filter(|(_, targets)| !targets.is_empty()) {
+            groups.entry(targets).or_default().push(member.clone());
+        }
+        let holder = holder.filter(|_| !groups.is_empty())?.clone();
+        Some(Self {
+            holder,
+            groups: groups
+                .into_iter()
+                .map(|(targets, members)| (targets.into_iter().cloned().collect(), members))
+                .collect(),
+        })
+    }
+
+    /// Returns the claims by member.
+    pub fn to_table(&self) -> ClaimTable {
+        let entries = self.groups.iter().flat_map(|(targets, members)| {
+            let claims: MemberClaims = targets.iter().map(|target| (target.clone(), self.holder.clone())).collect();
+            members.iter().map(move |member| (member.clone(), claims.clone()))
+        });
+        entries.collect()
     }
 }
 
@@ -301,7 +361,12 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
 
 /// Formats the commands of a decision in order, such as "member-1: Apply" or "member-1: Rollback, drift reported".
 pub(crate) fn format_commands(decision: &Decision) -> Vec<String> {
-    let lines = decision.commands.iter().filter_map(|command| match command {
+    let mut claims = 0;
+    let listed = decision.commands.iter().filter(|command| {
+        claims += usize::from(command.changes_claim());
+        !command.changes_claim() || claims <= MAX_LISTED_CLAIMS
+    });
+    let lines = listed.filter_map(|command| match command {
         Command::Assign { member, spec } => {
             let drift = if spec.on_drift.is_repair() { "" } else { ", drift reported" };
             Some(format!("{member}: {}{drift}", spec.intent.as_str()))
@@ -316,7 +381,9 @@ pub(crate) fn format_commands(decision: &Decision) -> Vec<String> {
         Command::ReleaseFinalizer => Some("release the finalizer".to_owned()),
         Command::EmitEvent { .. } => None,
     });
-    lines.collect()
+    let mut lines: Vec<String> = lines.collect();
+    lines.extend((claims > MAX_LISTED_CLAIMS).then(|| format!("change {} more claims", claims - MAX_LISTED_CLAIMS)));
+    lines
 }
 
 /// Returns the Events of a decision.
@@ -333,6 +400,23 @@ pub(crate) fn put<T: Serialize>(key: String, value: &T) -> Result<Op, serde_json
     Ok(Op::Put { key, value: Bytes::from(serde_json::to_vec(value)?) })
 }
 
+/// Like [`put`], for a record that grows with the fleet. [`decode`] reads both forms.
+pub(crate) fn put_compressed<T: Serialize>(key: String, value: &T) -> Result<Op, serde_json::Error> {
+    let mut value = serde_json::to_vec(value)?;
+    if value.len() >= MIN_COMPRESSED_BYTES {
+        value = [&[COMPRESSED], lz4_flex::block::compress_prepend_size(&value).as_slice()].concat();
+    }
+    Ok(Op::Put { key, value: value.into() })
+}
+
+/// Returns the JSON of a stored value. A damaged value is returned unchanged, so that parsing it fails.
+pub(crate) fn to_json(value: &[u8]) -> Cow<'_, [u8]> {
+    let block = value.strip_prefix(&[COMPRESSED]);
+    block
+        .and_then(|block| lz4_flex::block::decompress_size_prepended(block).ok())
+        .map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
 /// Returns the transaction precondition that a key is still at `revision`, or still absent.
 pub(crate) fn unchanged(key: String, revision: Option<u64>) -> Precondition {
     match revision {
@@ -343,7 +427,7 @@ pub(crate) fn unchanged(key: String, revision: Option<u64>) -> Precondition {
 
 /// Decodes a JSON record. An unreadable record is logged and skipped, so that the rest of the store stays usable.
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Option<T> {
-    match serde_json::from_slice(value) {
+    match serde_json::from_slice(&to_json(value)) {
         Ok(value) => Some(value),
         Err(error) => {
             tracing::error!(key, %error, "skipping unreadable store record");

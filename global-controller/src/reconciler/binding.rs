@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::binding::{record_after_sighting, record_from_hub};
+use crate::cache::bus::Notification;
 use crate::cache::{Caches, mirror};
 use crate::common::records::{BindingRecord, put};
 use crate::common::{clock, keys};
@@ -44,7 +45,7 @@ impl Binder {
 
     async fn follow_members(&self) {
         let Caches { hub, mirror, bus, .. } = self.caches.as_ref();
-        let (mut changes, mut pending) = (bus.subscribe(), BTreeSet::new());
+        let (mut changes, mut pending) = (bus.subscribe(Notification::affects_members), BTreeSet::new());
         mirror::catch_up(mirror, &self.store).await;
         loop {
             let dirty = changes.next(Duration::ZERO, (!pending.is_empty()).then(|| Instant::now() + RETRY_DELAY)).await;

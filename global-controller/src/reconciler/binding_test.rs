@@ -109,7 +109,7 @@ fn rule_53_first_binding_wins_and_only_an_operator_moves_it() {
     ];
     for (script, expected) in cases {
         let fleet = Fleet(caches(&["a", "b"].map(str::to_owned)));
-        let mut changes = fleet.0.bus.subscribe();
+        let mut changes = fleet.0.bus.subscribe(|_| true);
         for steps in script.split("; ") {
             steps.split(" & ").for_each(|step| fleet.step(step));
             fleet.settle(&mut changes);

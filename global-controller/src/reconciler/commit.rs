@@ -6,15 +6,15 @@ use rollout_core::replay::{RecordedInputs, RecordingGap, digest};
 use rollout_core::{Command, Decision, History, Millis, RolloutState};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use store::{MAX_TXN_BYTES, Op, Precondition, Store, TermFence, TxnOutcome, WriteError};
+use store::{KeyValue, MAX_TXN_BYTES, Op, Precondition, Store, TermFence, TxnOutcome, WriteError};
 use tracing::Instrument as _;
 
-use super::events::EventEmitter;
-use super::recorder::{BASE_INTERVAL, MAX_RECORDED_BYTES};
+use super::recorder::{BASE_INTERVAL, max_record_bytes};
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::metrics::Metrics;
 use crate::common::records::{
-    HeaderRecord, HubRecord, PlanRecord, ReplayableDecision, decision_record, decode, put, unchanged,
+    ClaimsRecord, HeaderRecord, HubRecord, PlanRecord, ReplayableDecision, decision_record, decode, put,
+    put_compressed, unchanged,
 };
 use crate::common::{fault, keys};
 use crate::status::history;
@@ -22,13 +22,17 @@ use crate::status::history;
 /// Number of decisions retained per rollout. The last 200 can be replayed, because each only needs the records since
 /// the last one with full inputs, which is at most `BASE_INTERVAL` decisions older.
 pub(crate) const RETAINED_DECISIONS: u64 = 200 + BASE_INTERVAL;
-/// Maximum number of decisions moved to the journal per new decision. Normally there is one, unless a crash left more.
-pub(crate) const ARCHIVE_BATCH_SIZE: usize = 10;
-/// Keys deleted per transaction, within the store's limit of 100 operations.
+/// Number of decisions after which the oldest ones are moved to the journal.
+pub(crate) const ARCHIVE_INTERVAL: u64 = 25;
+/// Number of decisions that are retained whatever their size, so that the next leader finds their Events.
+const MIN_RETAINED_DECISIONS: u64 = 4;
+/// Decisions read per page when archiving: more than a rollout normally has.
+const ARCHIVE_PAGE_SIZE: usize = 500;
+/// Keys deleted per transaction,  within the limit of every store backend.
 const DELETE_BATCH_SIZE: usize = 90;
 
-/// Transaction bytes reserved for conditions: 100 keys of at most 1 KiB. Real keys are much shorter.
-const CONDITIONS_BYTES: usize = 100 * 1024;
+/// Transaction bytes reserved for the conditions and the encoding of 1,000 operations.
+const OVERHEAD_BYTES: usize = 32 * 1024;
 
 /// A [`crds::FullPayload`] to write. The manifests stay JSON, so that the decision loop never parses them.
 #[derive(Serialize)]
@@ -59,6 +63,10 @@ pub(super) struct DecisionBasis {
     pub(super) state: RolloutState,
     /// The revision of the stored header, or `None` if nothing is stored yet.
     pub(super) header_revision: Option<u64>,
+    /// The store revision of the last change to any claim.
+    pub(super) claims_version: Option<u64>,
+    /// The stored record and its size in bytes, once the decision is committed.
+    pub(super) record: Option<(DecisionRecord, usize)>,
     /// The inputs needed to replay the decision, or `None` if nothing changed.
     pub(super) recorded_inputs: Option<RecordedInputs>,
     /// The payload revision that the spec on the hub requested.
@@ -93,38 +101,34 @@ pub(super) struct Commit<'a> {
     pub(super) metrics: &'a Metrics,
     pub(super) term_fence: TermFence,
     pub(super) epoch: i64,
-    pub(super) uid: &'a str,
+    pub(super) uid: String,
+    /// The bytes of the rollout's decision records that the store retains.
+    pub(super) allowance: usize,
 }
 
 impl Commit<'_> {
     /// Commits the decision and waits until the mirror shows it, so that the next decision builds on it.
-    pub(super) async fn run(
-        &self,
-        basis: &mut DecisionBasis,
-        decision: &Decision,
-        emitter: &mut EventEmitter<'_>,
-    ) -> Result<CommitOutcome, Error> {
+    pub(super) async fn run(&self, basis: &mut DecisionBasis, decision: &Decision) -> Result<CommitOutcome, Error> {
         // Every decision that changes anything increments the counter.
         if decision.state.header.decisions == basis.state.header.decisions {
             return self.clean_up(&decision.state).await;
         }
-        let span = telemetry::span("decide", self.uid, decision.state.header.runs_started);
-        self.commit(basis, decision, emitter).instrument(span).await
+        let span = telemetry::span("decide", &self.uid, decision.state.header.runs_started);
+        self.commit(basis, decision).instrument(span).await
     }
 
-    async fn commit(
-        &self,
-        basis: &mut DecisionBasis,
-        decision: &Decision,
-        emitter: &mut EventEmitter<'_>,
-    ) -> Result<CommitOutcome, Error> {
+    async fn commit(&self, basis: &mut DecisionBasis, decision: &Decision) -> Result<CommitOutcome, Error> {
         let record = decision_record(decision, basis.now, (self.replica_id, self.term_fence.0));
         let mut operations = self.state_ops(basis, decision)?;
         operations.extend(self.history_ops(basis, &decision.state.history)?);
         operations.extend(history::record_finished_runs(&basis.state, &decision.state)?);
-        operations.push(self.decision_record_op(&operations, basis, decision, &record)?);
-        let mut conditions = vec![unchanged(keys::header(self.uid), basis.header_revision)];
-        conditions.extend(self.claim_conditions(decision));
+        let record_op = self.decision_record_op(&operations, basis, decision, &record)?;
+        let record_bytes = op_size(&record_op);
+        operations.push(record_op);
+        let mut conditions = vec![unchanged(keys::header(&self.uid), basis.header_revision)];
+        if decision.commands.iter().any(Command::changes_claim) {
+            conditions.push(unchanged(keys::CLAIMS_VERSION.to_owned(), basis.claims_version));
+        }
         if decision.commands.contains(&Command::AcceptHub) {
             conditions.push(hub_record_condition(self.mirror));
         }
@@ -143,16 +147,7 @@ impl Commit<'_> {
                     "committed decision"
                 );
             }
-            let number = record.number;
-            emitter.emit_committed(self.uid, record);
-            if let Err(error) = self.archive_old_decisions(number).await {
-                // The decision is committed regardless. The next commit archives what is left.
-                tracing::debug!(
-                    uid = self.uid,
-                    error = crate::common::logging::with_causes(&error),
-                    "failed to move decisions to the journal"
-                );
-            }
+            basis.record = Some((record, record_bytes));
         }
         Ok(outcome)
     }
@@ -177,34 +172,32 @@ impl Commit<'_> {
         }
     }
 
-    /// Returns the conditions for claims: an acquired claim must be free, and a released claim must be unchanged.
-    fn claim_conditions(&self, decision: &Decision) -> Vec<Precondition> {
-        let mirror = self.mirror.read();
-        let conditions = decision.commands.iter().filter_map(|command| match command {
-            Command::Claim { member, target, .. } => Some(Precondition::Absent { key: keys::claim(member, target) }),
-            Command::Release { member, target } => mirror
-                .claims()
-                .revision(member, target)
-                .map(|revision| Precondition::AtRevision { key: keys::claim(member, target), revision }),
-            _ => None,
-        });
-        conditions.collect()
+    /// Returns the operations that rewrite the rollout's claims, if the commands change any.
+    fn claim_ops(&self, commands: &[Command]) -> Result<Vec<Op>, Error> {
+        if !commands.iter().any(Command::changes_claim) {
+            return Ok(Vec::new());
+        }
+        let (held, key) = (self.mirror.read().claims().held_by(&self.uid), keys::claims(&self.uid));
+        let claims = match ClaimsRecord::after(&held, commands) {
+            Some(record) => put_compressed(key, &record)?,
+            None => Op::Delete { key },
+        };
+        Ok(vec![claims, put(keys::CLAIMS_VERSION.to_owned(), &())?])
     }
 
     /// Returns the operations that write a decision's state and execute its commands.
     ///
-    /// The store allows 100 operations per transaction, including conditions. A decision uses at most 90 for members
-    /// (three each for up to 30 removed members) and claims (two each, including the condition). The other 10 are the
-    /// header, the plan, the decision record, up to six history operations and the header's condition.
+    /// Each member needs up to three. Including its conditions, the rest of the transaction has at most 15: the header (2),
+    /// the plan, the claims (3), the hub record (2), the history (6) and the decision record.
     fn state_ops(&self, basis: &DecisionBasis, decision: &Decision) -> Result<Vec<Op>, Error> {
         let state = &decision.state;
-        let mut operations = vec![put(keys::header(self.uid), &HeaderRecord::of(state))?];
+        let mut operations = vec![put(keys::header(&self.uid), &HeaderRecord::of(state))?];
         let plan = PlanRecord::of(state);
         if plan != PlanRecord::of(&basis.state) || basis.header_revision.is_none() {
-            operations.push(put(keys::plan(self.uid), &plan)?);
+            operations.push(put_compressed(keys::plan(&self.uid), &plan)?);
         }
         for member in &decision.changed_members {
-            let key = keys::member(self.uid, member);
+            let key = keys::member(&self.uid, member);
             operations.push(match state.members.get(member) {
                 Some(record) => put(key, record)?,
                 None => Op::Delete { key },
@@ -216,12 +209,6 @@ impl Commit<'_> {
                 Command::Forget { member } => operations.extend(self.delete_member_ops(member, &state.header.name)),
                 Command::DeleteUpload { member } => {
                     operations.push(Op::Delete { key: keys::uploaded_assignment(member, &state.header.name) });
-                }
-                Command::Claim { member, target, claim } => {
-                    operations.push(put(keys::claim(member, target), claim)?);
-                }
-                Command::Release { member, target } => {
-                    operations.push(Op::Delete { key: keys::claim(member, target) });
                 }
                 Command::SetRetained { uid, member, state } => {
                     let key = keys::retained(uid, member);
@@ -235,9 +222,13 @@ impl Commit<'_> {
                     operations.push(put(keys::HUB.to_owned(), &HubRecord { accepted, ..HubRecord::default() })?);
                 }
                 // Events are published after the commit. The finalizer release is recorded in the header.
-                Command::EmitEvent { .. } | Command::ReleaseFinalizer => {}
+                Command::EmitEvent { .. }
+                | Command::ReleaseFinalizer
+                | Command::Claim { .. }
+                | Command::Release { .. } => {}
             }
         }
+        operations.extend(self.claim_ops(&decision.commands)?);
         Ok(operations)
     }
 
@@ -247,15 +238,15 @@ impl Commit<'_> {
         let before = &basis.state.history;
         let mut operations = Vec::new();
         if after.runs != before.runs {
-            operations.push(put(keys::history(self.uid), &after.runs)?);
+            operations.push(put(keys::history(&self.uid), &after.runs)?);
         }
         for (revision, payload) in after.payloads.iter().filter(|(name, _)| !before.payloads.contains_key(*name)) {
             let manifests = self.manifests_from_hub(basis, revision, payload)?;
             let full = PayloadRecord { payload, manifests };
-            operations.push(put(keys::payload(self.uid, revision), &full)?);
+            operations.push(put(keys::payload(&self.uid, revision), &full)?);
         }
         let deleted = before.payloads.keys().filter(|revision| !after.payloads.contains_key(*revision));
-        operations.extend(deleted.map(|revision| Op::Delete { key: keys::payload(self.uid, revision) }));
+        operations.extend(deleted.map(|revision| Op::Delete { key: keys::payload(&self.uid, revision) }));
         Ok(operations)
     }
 
@@ -268,7 +259,7 @@ impl Commit<'_> {
         payload: &Payload,
     ) -> Result<Option<Box<RawValue>>, Error> {
         let Some(expected) = payload.manifests() else { return Ok(None) };
-        let object = self.hub.read().rollout_by_uid(self.uid).cloned();
+        let object = self.hub.read().rollout_by_uid(&self.uid).cloned();
         match object.as_ref().and_then(|object| object.manifests(expected)) {
             Some(manifests) => Ok(Some(manifests.to_owned())),
             // The spec just changed, so the decision must be recomputed.
@@ -286,18 +277,18 @@ impl Commit<'_> {
         decision: &Decision,
         record: &DecisionRecord,
     ) -> Result<Op, Error> {
-        let key = keys::decision(self.uid, record.number);
+        let key = keys::decision(&self.uid, record.number);
         let mut replayable = ReplayableDecision {
             decision: record.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             digest: digest(&basis.state, decision),
             replay: basis.recorded_inputs.take(),
         };
-        let mut op = put(key.clone(), &replayable)?;
-        let available = MAX_TXN_BYTES.saturating_sub(other_ops.iter().map(op_size).sum::<usize>() + CONDITIONS_BYTES);
-        if op_size(&op) > available.min(MAX_RECORDED_BYTES) {
+        let mut op = put_compressed(key.clone(), &replayable)?;
+        let available = MAX_TXN_BYTES.saturating_sub(other_ops.iter().map(op_size).sum::<usize>() + OVERHEAD_BYTES);
+        if op_size(&op) > available.min(max_record_bytes(self.allowance)) {
             replayable.replay = Some(RecordedInputs::NotReplayable { reason: RecordingGap::TooLarge });
-            op = put(key, &replayable)?;
+            op = put_compressed(key, &replayable)?;
         }
         basis.recorded_inputs = replayable.replay;
         Ok(op)
@@ -315,60 +306,65 @@ impl Commit<'_> {
     fn delete_member_ops(&self, member: &str, rollout: &str) -> Vec<Op> {
         let mirror = self.mirror.read();
         let is_owned =
-            mirror.assignment(member, rollout).is_some_and(|assignment| assignment.spec.rollout.uid == self.uid);
+            mirror.assignment(member, rollout).is_some_and(|assignment| assignment.rollout.uid == self.uid);
         // Also delete the report, even if it belongs to an earlier rollout of the same name. Nothing else would delete
         // it.
         let keys = [keys::assignment(member, rollout), keys::report(member, rollout)];
         if is_owned { keys.map(|key| Op::Delete { key }).into() } else { Vec::new() }
     }
 
-    /// Moves decisions beyond the retention limit to the journal, including a few left over from a crash. Their replay
-    /// inputs are dropped.
-    async fn archive_old_decisions(&self, newest: u64) -> Result<(), Error> {
-        match newest.checked_sub(RETAINED_DECISIONS) {
-            Some(oldest) if oldest > 0 => self.archive_decisions_up_to(oldest).await.map(drop),
-            _ => Ok(()),
+    /// Moves the decisions beyond the retained number and size to the journal. Their replay inputs are dropped.
+    pub(super) async fn archive_old_decisions(&self, newest: u64) -> Result<(), Error> {
+        let mut items = self.store.range(&keys::decisions_of(&self.uid), None, ARCHIVE_PAGE_SIZE).await?.items;
+        let [last_expired, last_optional] = [RETAINED_DECISIONS, MIN_RETAINED_DECISIONS]
+            .map(|count| keys::decision(&self.uid, newest.saturating_sub(count)));
+        let mut bytes = 0;
+        while let Some(kept) = items.pop_if(|item| {
+            item.key > last_optional || (item.key > last_expired && bytes + item.value.len() <= self.allowance)
+        }) {
+            bytes += kept.value.len();
         }
+        self.move_to_journal(items).await.map(drop)
     }
 
-    /// Moves one batch of the oldest decisions, up to number `last`, to the journal. Returns `None` if there are none.
-    async fn archive_decisions_up_to(&self, last: u64) -> Result<Option<CommitOutcome>, Error> {
-        let page = self.store.range(&keys::decisions_of(self.uid), None, ARCHIVE_BATCH_SIZE).await?;
+    async fn move_to_journal(&self, items: Vec<KeyValue>) -> Result<CommitOutcome, Error> {
         let mut operations = Vec::new();
-        for item in page.items.into_iter().filter(|item| item.key <= keys::decision(self.uid, last)) {
+        for item in items {
             let record = decode::<DecisionRecord>(&item.key, &item.value);
-            let moved: Vec<Op> =
-                record.map(|record| history::record_decision(self.uid, &record)).transpose()?.into_iter().collect();
-            // A single record always fits, because it was written in one transaction.
-            if !operations.is_empty() && operations.iter().chain(&moved).map(op_size).sum::<usize>() > MAX_TXN_BYTES / 2
-            {
-                break;
+            let moved = record.map(|record| history::record_decision(&self.uid, &record)).transpose()?;
+            let is_full = operations.len() >= DELETE_BATCH_SIZE
+                || operations.iter().chain(&moved).map(op_size).sum::<usize>() > MAX_TXN_BYTES / 2;
+            if is_full && !operations.is_empty() {
+                self.write(Vec::new(), std::mem::take(&mut operations)).await?;
             }
             operations.extend(moved);
             operations.push(Op::Delete { key: item.key });
         }
-        if operations.is_empty() { Ok(None) } else { self.write(Vec::new(), operations).await.map(Some) }
+        if operations.is_empty() { Ok(CommitOutcome::Unchanged) } else { self.write(Vec::new(), operations).await }
     }
 
     /// Deletes the records of a rollout that is gone from the hub and from every member. The header is deleted last, so
     /// that the next leader can finish after a crash.
     async fn clean_up(&self, state: &RolloutState) -> Result<CommitOutcome, Error> {
-        let is_finished = state.is_fully_deleted() && self.hub.read().rollout_by_uid(self.uid).is_none();
+        let is_finished = state.is_fully_deleted() && self.hub.read().rollout_by_uid(&self.uid).is_none();
         if !is_finished {
             return Ok(CommitOutcome::Unchanged);
         }
-        while let Some(outcome) = self.archive_decisions_up_to(u64::MAX).await? {
-            if !matches!(outcome, CommitOutcome::Committed { .. }) {
-                return Ok(outcome);
+        loop {
+            let page = self.store.range(&keys::decisions_of(&self.uid), None, ARCHIVE_PAGE_SIZE).await?;
+            match self.move_to_journal(page.items).await? {
+                CommitOutcome::Committed { .. } => {}
+                CommitOutcome::Unchanged => break,
+                CommitOutcome::Fenced => return Ok(CommitOutcome::Fenced),
             }
         }
-        for prefix in [keys::samples_of(self.uid), keys::payloads_of(self.uid)] {
+        for prefix in [keys::samples_of(&self.uid), keys::payloads_of(&self.uid)] {
             let outcome = self.delete_prefix(&prefix).await?;
             if outcome == CommitOutcome::Fenced {
                 return Ok(outcome);
             }
         }
-        let deleted = [keys::plan(self.uid), keys::history(self.uid), keys::header(self.uid)];
+        let deleted = [keys::plan(&self.uid), keys::history(&self.uid), keys::header(&self.uid)];
         let deleted = deleted.into_iter().map(|key| Op::Delete { key });
         self.write(Vec::new(), deleted.chain(history::record_abandoned_run(state)?).collect()).await
     }

@@ -19,8 +19,15 @@ fn decision_with(replica: &TestReplica, commands: Vec<Command>) -> (DecisionBasi
     let mut state = snapshot.state.clone();
     state.header.decisions += 1;
     let (header_revision, now) = (snapshot.header_revision, snapshot.inputs.now);
-    let before =
-        DecisionBasis { state: snapshot.state, header_revision, recorded_inputs: None, desired_revision: None, now };
+    let before = DecisionBasis {
+        state: snapshot.state,
+        header_revision,
+        claims_version: snapshot.claims_version,
+        record: None,
+        recorded_inputs: None,
+        desired_revision: None,
+        now,
+    };
     (before, Decision { state, commands, changed_members: [].into(), has_more: false, wake_at: None })
 }
 
@@ -29,7 +36,7 @@ fn commit(replica: &TestReplica) -> Commit<'_> {
 }
 
 async fn run(replica: &TestReplica, (mut before, decision): (DecisionBasis, Decision)) -> Result<CommitOutcome, Error> {
-    Box::pin(commit(replica).run(&mut before, &decision, &mut driver(replica).emitter)).await
+    Box::pin(commit(replica).run(&mut before, &decision)).await
 }
 
 fn record(number: u64) -> DecisionRecord {
@@ -40,7 +47,7 @@ fn record(number: u64) -> DecisionRecord {
 async fn mirror_shows_decision_when_commit_returns() {
     let replica = leader_replica(&json!({})).await;
     let (mut before, decision) = next_decision(&replica);
-    commit(&replica).run(&mut before, &decision, &mut driver(&replica).emitter).await.unwrap();
+    commit(&replica).run(&mut before, &decision).await.unwrap();
     assert!(!decision.state.members.is_empty());
     assert_eq!(replica.caches.mirror.read().rollout("u").unwrap().state, decision.state);
     replica.close().await;
@@ -63,7 +70,10 @@ async fn claim_conflict_aborts_whole_decision() {
     let decision = next_decision(&replica);
     let target = replica.caches.hub.read().rollout("checkout").unwrap().targets().remove(0);
     let other = Claim { uid: "r".to_owned(), rollout: "rival".to_owned(), created_at: 0 };
-    replica.put(keys::claim("m2", &target), &other).await;
+    let claims = ClaimsRecord { holder: other, groups: vec![([target].into(), vec!["m2".to_owned()])] };
+    replica
+        .write(vec![put(keys::claims("r"), &claims).unwrap(), put(keys::CLAIMS_VERSION.to_owned(), &()).unwrap()])
+        .await;
     let before = replica.revision().await;
     assert!(matches!(run(&replica, decision).await, Err(Error::Conflict { .. })));
     assert_eq!(replica.revision().await, before);
@@ -117,12 +127,12 @@ async fn oversized_inputs_are_omitted_from_record() {
     let replica = leader_replica(&json!({})).await;
     let (mut before, decision) = next_decision(&replica);
     if let Some(RecordedInputs::Base { state, .. }) = &mut before.recorded_inputs {
-        state.header.name = "x".repeat(MAX_TXN_BYTES);
+        state.header.name = (0..MAX_TXN_BYTES / 32).map(|number| crds::short_sha256(&number.to_string())).collect();
     }
-    commit(&replica).run(&mut before, &decision, &mut driver(&replica).emitter).await.unwrap();
+    commit(&replica).run(&mut before, &decision).await.unwrap();
     let stored = replica.store.get(&keys::decision("u", 1)).await.unwrap().unwrap();
     let gap = Some(RecordedInputs::NotReplayable { reason: RecordingGap::TooLarge });
-    assert_eq!(serde_json::from_slice::<ReplayableDecision>(&stored.value).unwrap().replay, gap);
+    assert_eq!(decode::<ReplayableDecision>("", &stored.value).unwrap().replay, gap);
     assert_eq!(before.recorded_inputs, gap, "the next record must not build on this one");
     replica.close().await;
 }
@@ -138,7 +148,10 @@ async fn old_decisions_are_archived_despite_unreadable_record() {
     let (mut decision, newest) = (decision_with(&replica, Vec::new()), RETAINED_DECISIONS + 3);
     decision.1.state.header.decisions = newest;
     run(&replica, decision).await.unwrap();
+    commit(&replica).archive_old_decisions(newest).await.unwrap();
     assert_eq!(replica.keys(keys::DECISIONS).await, [keys::decision("u", 4), keys::decision("u", newest)]);
+    Commit { allowance: 1, ..commit(&replica) }.archive_old_decisions(newest).await.unwrap();
+    assert_eq!(replica.keys(keys::DECISIONS).await, [keys::decision("u", newest)]);
     let details = history::run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap();
     assert_eq!(details.decisions.iter().map(|decision| decision.number).collect::<Vec<_>>(), [1, 3, 4, newest]);
     replica.close().await;

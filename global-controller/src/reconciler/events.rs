@@ -58,6 +58,9 @@ impl<'a> EventEmitter<'a> {
         let queued = self.last_queued.get(uid).copied().unwrap_or(0);
         let oldest_at = clock::now_millis() - LOOK_BACK_MILLIS;
         if queued < newest && decided_at >= oldest_at {
+            if !self.queue.is_half_empty() {
+                return;
+            }
             let after = keys::decision(uid, newest.saturating_sub(LOOK_BACK_DECISIONS as u64).max(queued));
             let Ok(page) = store.range(&keys::decisions_of(uid), Some(&after), LOOK_BACK_DECISIONS).await else {
                 return;

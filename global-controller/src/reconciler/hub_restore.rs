@@ -18,7 +18,7 @@ use super::{Driver, RETRY_DELAY};
 use crate::common::records::{HubMarker, HubRecord, HubRestore, put};
 use crate::common::{clock, keys};
 
-/// Minimum interval between two attempts to advance the marker. Each delays decisions and triggers a resync, and users
+/// Minimum interval between two attempts to advance the marker. Each delays decisions, and users
 /// control how often rollouts are created.
 const MARKER_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of failed reads of the marker for which decisions wait. A longer wait would block every rollback.

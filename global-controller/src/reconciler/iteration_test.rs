@@ -64,7 +64,7 @@ async fn reconcile_once(driver: &mut Driver<'_>) -> ReconcileOutcome {
 }
 
 async fn run_driver(mut driver: Driver<'_>) -> StopReason {
-    let mut changes = driver.caches.bus.subscribe();
+    let mut changes = driver.caches.bus.subscribe(|_| true);
     with_timeout(Box::pin(driver.run(&mut changes))).await
 }
 
@@ -155,8 +155,8 @@ async fn failed_commit_is_retried_soon_from_scratch() {
     replica.close().await;
     let mut driver = driver(&replica);
     assert!(matches!(reconcile_once(&mut driver).await, ReconcileOutcome::Done));
-    assert!(driver.requeue_at["u"] <= Instant::now() + RETRY_DELAY);
-    assert!(driver.latest_decisions.is_empty());
+    assert!(driver.queue.next_timer().unwrap() <= Instant::now() + RETRY_DELAY);
+    assert!(!driver.rollouts["u"].decider.is_incremental());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -267,7 +267,7 @@ async fn decider_keeps_incremental_state_in_rebuilt_store() {
     reconcile_until_idle(&replica).await;
     let mut driver = driver(&replica);
     reconcile_once(&mut driver).await;
-    assert!(driver.latest_decisions["u"].decider.is_incremental());
+    assert!(driver.rollouts["u"].decider.is_incremental());
     drop(driver);
     replica.close().await;
 }

@@ -63,7 +63,7 @@ impl ReachabilityMonitor {
 
     /// Writes reachability changes to the store.
     async fn persist_reachability(&self, store: &Store, term_fence: TermFence) {
-        let mut changes = self.bus.subscribe();
+        let mut changes = self.bus.subscribe(Notification::affects_members);
         let mut unwritten = BTreeSet::new();
         loop {
             let dirty =

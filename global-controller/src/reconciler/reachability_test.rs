@@ -38,7 +38,7 @@ async fn rule_38_timeouts_and_grace_expiry_send_notifications() {
     let caches = caches(&member_names(2));
     caches.liveness.lock().begin_term(Instant::now() - GRACE_PERIOD);
     caches.liveness.record_remote_heartbeats([("m000".to_owned(), clock::millis(UNREACHABLE_AFTER))]);
-    let (monitor, mut changes) = (ReachabilityMonitor::new(&caches), caches.bus.subscribe());
+    let (monitor, mut changes) = (ReachabilityMonitor::new(&caches), caches.bus.subscribe(|_| true));
     changes.take_dirty();
     let dirty = tokio::select! {
         () = monitor.detect_timeouts() => unreachable!("the task never returns"),

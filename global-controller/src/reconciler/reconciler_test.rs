@@ -87,7 +87,7 @@ async fn fleet_rolls_out_in_waves_and_rolls_back_bad_revision() {
     }
     let (context, fence) = (Arc::clone(&replica.context), replica.fence);
     let task = tokio::spawn(async move {
-        let mut changes = context.caches.bus.subscribe();
+        let mut changes = context.caches.bus.subscribe(|_| true);
         Driver::new(&context, iteration_test::unavailable_hub(), fence, 1).run(&mut changes).await;
     });
     simulate_agents_until(&replica, 1, &RunPhase::Succeeded).await;

@@ -67,13 +67,16 @@ fn new_leader_starts_with_base() {
 
 #[test]
 fn guarantee_8_oversized_fleet_records_gap_without_retrying() {
-    let mut scenario = Scenario::new(MAX_ENTRIES + 1);
-    let mut decisions = Vec::new();
-    // Each decision acquires some claims, until there are too many entries for a base.
-    while decisions.last().is_none_or(|last| kind(last) != "nothing") {
-        decisions.push(scenario.decide().unwrap());
-        assert!(decisions.len() < 2 * MAX_ENTRIES);
-    }
-    let next: Vec<RolloutDecision> = (0..3).filter_map(|_| scenario.decide()).collect();
+    let mut scenario = updating_scenario(20);
+    scenario.allowance = 1000;
+    let next = make_decisions(&mut scenario, 3);
     assert!(next.iter().all(|decision| kind(decision) == "nothing"));
+}
+
+#[test]
+fn base_is_recorded_before_the_last_one_is_archived() {
+    let mut scenario = updating_scenario(2);
+    scenario.allowance = 8000;
+    let kinds: Vec<_> = make_decisions(&mut scenario, 30).iter().map(kind).collect();
+    assert!(kinds.windows(8).all(|retained| retained.contains(&"base")), "{kinds:?}");
 }

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::HubEpochStore;
 use super::hub_marker::{advance_marker, read_marker};
+use crate::cache::bus::Notification;
 use crate::cache::enrollment::{MemberOnHub, current_record};
 use crate::cache::{Caches, mirror};
 use crate::common::records::{EnrollmentRecord, HubMarker, decode, put, unchanged};
@@ -39,7 +40,7 @@ impl Revoker {
     }
 
     async fn follow_members(&self) {
-        let mut changes = self.caches.bus.subscribe();
+        let mut changes = self.caches.bus.subscribe(Notification::affects_members);
         mirror::catch_up(&self.caches.mirror, &self.store).await;
         let mut pending = self.all_members();
         loop {

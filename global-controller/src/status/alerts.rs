@@ -30,6 +30,7 @@ pub use receiver::Receiver;
 
 use crate::cache::Caches;
 use crate::cache::bus::DirtySet;
+use crate::cache::bus::Notification;
 use crate::cache::mirror;
 use crate::common::fault;
 use crate::common::metrics::Metrics;
@@ -97,7 +98,7 @@ struct Notifier {
 
 impl Notifier {
     async fn run(&mut self, store: &Store) {
-        let mut changes = self.caches.bus.subscribe();
+        let mut changes = self.caches.bus.subscribe(Notification::affects_rollouts);
         // Catch up first, so that an alert resolved under the previous leader is not sent as firing.
         mirror::catch_up(&self.caches.mirror, store).await;
         self.wait_for_hub_sync().await;

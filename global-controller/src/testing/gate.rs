@@ -124,7 +124,7 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
     inputs.now -= OPEN_FOR;
     for generation in 1..10 {
         let decision = decide(&state, &inputs);
-        inputs.apply_commands("checkout", &decision.commands, Fence { epoch: 1, generation });
+        inputs.apply_commands(&decision.commands, Fence { epoch: 1, generation });
         inputs.reports = inputs
             .assignments
             .iter()

@@ -20,6 +20,8 @@ pub(crate) struct Scenario {
     inputs: Inputs,
     revision: i64,
     pub recorder: Recorder,
+    /// The bytes of records that the store retains. Each record counts as 1,000.
+    pub allowance: usize,
 }
 
 impl Scenario {
@@ -67,6 +69,7 @@ impl Scenario {
             },
             revision: 0,
             recorder: Recorder::default(),
+            allowance: usize::MAX,
         }
     }
 
@@ -74,11 +77,11 @@ impl Scenario {
     pub fn decide(&mut self) -> Option<RolloutDecision> {
         self.inputs.now += 1000;
         let decision = decide(&self.state, &self.inputs);
-        let recorded = self.recorder.record(&self.state, &decision, &self.inputs)?;
+        let recorded = self.recorder.record(&self.state, &decision, &self.inputs, self.allowance)?;
         self.revision += 1;
         let fence = Fence { epoch: 1, generation: self.revision };
         let recorded_decision = RolloutDecision { uid: "u".to_owned(), record: self.record(&decision, &recorded) };
-        self.recorder.mark_committed(recorded, &decision, fence);
+        self.recorder.mark_committed(&recorded, 1000, &decision, fence);
         self.commit(decision, fence);
         Some(recorded_decision)
     }
@@ -128,6 +131,6 @@ impl Scenario {
 
     fn commit(&mut self, decision: Decision, fence: Fence) {
         self.state = decision.state;
-        self.inputs.apply_commands("checkout", &decision.commands, fence);
+        self.inputs.apply_commands(&decision.commands, fence);
     }
 }

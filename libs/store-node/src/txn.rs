@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, Reader, Writer};
 
-/// Maximum preconditions plus operations per transaction. etcd's default is 128. Callers touch only a few keys, and the
-/// limit bounds how long one entry holds the table lock.
-pub const MAX_OPERATIONS: usize = 100;
+/// Maximum preconditions plus operations per transaction. The limit bounds how long one entry holds the table lock.
+pub const MAX_OPERATIONS: usize = 1024;
 /// Maximum size of an encoded transaction in bytes. An entry must fit in one message and one WAL batch.
 pub const MAX_TXN_BYTES: usize = 1024 * 1024;
 /// Maximum key length in bytes. Ample for object names joined by slashes.

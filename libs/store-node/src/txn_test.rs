@@ -10,8 +10,8 @@ fn put(key: &str, value: &[u8]) -> Op {
 fn more_than_100_operations_are_rejected() {
     let ops = |count: usize| (0..count).map(|n| put(&format!("k{n}"), b"v")).collect::<Vec<_>>();
     let when = vec![Precondition::Absent { key: "a".into() }];
-    assert!(Txn::new(None, when.clone(), ops(99)).is_ok());
-    assert_eq!(Txn::new(None, when, ops(100)), Err(Error::TooManyOperations { found: 101 }));
+    assert!(Txn::new(None, when.clone(), ops(MAX_OPERATIONS - 1)).is_ok());
+    assert_eq!(Txn::new(None, when, ops(MAX_OPERATIONS)), Err(Error::TooManyOperations { found: MAX_OPERATIONS + 1 }));
 }
 
 #[test]

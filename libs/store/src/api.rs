@@ -103,3 +103,7 @@ pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     }
     text
 }
+
+/// The number of preconditions plus operations that every backend accepts in one transaction. etcd allows 128 by
+/// default, and the backend adds its own conditions. See also [`Store::max_operations`](crate::Store::max_operations).
+pub const MAX_OPERATIONS: usize = 120;

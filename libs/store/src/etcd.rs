@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::api::MAX_OPERATIONS;
 use crate::api::{
     Leadership, MAX_CONCURRENT_OPERATIONS, Page, READ_DEADLINE, ReadError, WRITE_DEADLINE, Watch, WriteError,
     not_applied, unknown,
@@ -177,6 +178,12 @@ impl EtcdState {
         when: Vec<Precondition>,
         then: Vec<Op>,
     ) -> Result<TxnOutcome, WriteError> {
+        let found = when.len() + then.len();
+        if found > MAX_OPERATIONS {
+            return Err(WriteError::Invalid {
+                reason: format!("{found} conditions and operations, at most {MAX_OPERATIONS} are allowed"),
+            });
+        }
         let txn = Txn::new(fence, when, then).map_err(|error| WriteError::Invalid { reason: error.to_string() })?;
         let deadline = Instant::now() + WRITE_DEADLINE;
         let _permit = self.acquire_permit(deadline).await?;

@@ -31,7 +31,7 @@ mod random_id;
 pub mod restore;
 mod store;
 
-pub use api::{Leadership, Page, ReadError, Watch, WatchEvent, WriteError};
+pub use api::{Leadership, MAX_OPERATIONS, Page, ReadError, Watch, WatchEvent, WriteError};
 pub use config::etcd::{EtcdConfig, EtcdTls, EtcdUser};
 pub use config::{Bootstrap, Config, OpenError, ReplicaConfig, Tuning};
 pub use disk::identity::Error as IdentityError;
@@ -45,6 +45,6 @@ pub use journal::{
 pub use protocol::{MembershipRequest, ReplicaProgress, ReplicaStatus};
 pub use store::Store;
 pub use store_node::{
-    KeyChange, KeyValue, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Op, Precondition, Role, SnapshotPolicy,
-    TermFence, TxnOutcome, VersionedValue,
+    KeyChange, KeyValue, MAX_KEY_BYTES, MAX_TXN_BYTES, Op, Precondition, Role, SnapshotPolicy, TermFence, TxnOutcome,
+    VersionedValue,
 };

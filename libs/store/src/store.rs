@@ -63,6 +63,11 @@ impl Store {
         }
     }
 
+    /// Returns the maximum number of preconditions plus operations in one transaction.
+    pub fn max_operations(&self) -> usize {
+        if self.embedded().is_some() { store_node::MAX_OPERATIONS } else { crate::api::MAX_OPERATIONS }
+    }
+
     /// Returns the value of a key. The read is linearizable: it reflects every write acknowledged before the call.
     pub async fn get(&self, key: &str) -> Result<Option<VersionedValue>, ReadError> {
         match &self.backend {
@@ -98,7 +103,7 @@ impl Store {
     }
 
     /// Applies `then` as one revision if all of `when` holds and the leader-term fence, if given, is the current
-    /// leader's. A transaction can have at most 100 preconditions and operations in total.
+    /// leader's. A transaction can have at most [`Self::max_operations`] preconditions and operations in total.
     pub async fn txn(
         &self,
         fence: Option<TermFence>,

@@ -155,7 +155,7 @@ pub fn desired_images(assignment: &Assignment) -> Option<BTreeMap<String, String
 pub fn previous_images(assignment: &Assignment) -> Option<BTreeMap<String, String>> {
     let mut images = assignment.spec.previous.as_ref()?.images.clone();
     images.retain(|name, _| assignment.spec.images().contains_key(name));
-    (!images.is_empty()).then_some(images)
+    (!images.is_empty()).then_some(images.into_inner())
 }
 
 fn quote_names(names: &[&str]) -> String {

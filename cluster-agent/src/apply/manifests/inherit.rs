@@ -1,7 +1,7 @@
 //! Finds the snapshot that a rollout inherits from a deleted one (rule 51), and reports to the hub what an observation means
 //! for the previous state.
 
-use crds::{AssignedManifests, Intent, ObjectRef, WorkloadObservation};
+use crds::{Intent, ObjectRef, WorkloadObservation};
 
 use crate::apply::desired::DesiredObject;
 use crate::apply::errors::Error;
@@ -36,7 +36,7 @@ impl Applier {
     /// Updates the inherited objects that the rollout has not listed. It may list them now, or another rollout may.
     pub(super) fn update_unlisted(&self, assignment: &Assignment, state: &mut ManifestState) {
         let spec = &assignment.spec;
-        let listed: Vec<ObjectRef> = spec.manifests.iter().flat_map(AssignedManifests::references).collect();
+        let listed: Vec<ObjectRef> = spec.manifests.iter().flat_map(|manifests| manifests.references()).collect();
         state.unlisted.retain(|object| !listed.iter().any(|other| other.is_same(object)));
         state.forget_unlisted(|object| self.cache.is_referenced_except_by(&assignment.own_uids(), object));
     }

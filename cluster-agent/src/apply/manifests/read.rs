@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{AssignedManifests, Intent, ObjectRef, RolloutAssignmentSpec};
+use crds::{Intent, ObjectRef, RolloutAssignmentSpec};
 use futures::{StreamExt as _, stream};
 
 use super::unreadable::classify_read_error;
@@ -189,7 +189,7 @@ impl Applier {
 
 /// Returns true if the object is in the assignment's manifests, as opposed to an earlier revision.
 fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
-    let mut references = assignment.spec.manifests.iter().flat_map(AssignedManifests::references);
+    let mut references = assignment.spec.manifests.iter().flat_map(|manifests| manifests.references());
     assignment.effective_intent() != Intent::Rollback && references.any(|item| item.is_same(object))
 }
 
@@ -198,7 +198,7 @@ fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
 fn objects_to_read(assignment: &Assignment, state: &ManifestState) -> Option<Vec<ObjectRef>> {
     let saved = state.snapshot.iter().filter(|_| assignment.effective_intent() == Intent::Rollback);
     let saved = saved.flat_map(|snapshot| &snapshot.objects).map(|saved| saved.object.clone());
-    let manifests = assignment.spec.manifests.iter().flat_map(AssignedManifests::references);
+    let manifests = assignment.spec.manifests.iter().flat_map(|manifests| manifests.references());
     let mut objects: Vec<ObjectRef> = Vec::new();
     let references: Vec<ObjectRef> = saved.chain(manifests).chain(state.objects()).collect();
     if references.len() + state.retained.len() > MAX_REFERENCES {

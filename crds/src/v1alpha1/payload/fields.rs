@@ -107,7 +107,7 @@ pub(super) fn is_apps_v1(api_version: &str) -> bool {
 }
 
 /// A field of an object and the value to set it to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FieldValue {
     /// The path to the field, as dot-separated names, for example `spec.template.spec.containers[name=app].image`. Use
@@ -257,7 +257,7 @@ impl fmt::Display for FieldsPayload {
 }
 
 /// The fields to set on one object in a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedFields {
     /// The target object, which must exist.

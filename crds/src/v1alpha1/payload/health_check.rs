@@ -7,7 +7,7 @@ use crate::ObjectRef;
 
 /// CEL expressions that determine the health of objects of one kind. The fields have the same names and meaning as
 /// healthCheckExprs in a Flux Kustomization.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HealthCheckExpr {
     /// The API group and version of the objects, for example example.com/v1. The entry applies to every version of the

@@ -16,7 +16,7 @@ const INSTALL_EVENTS: [&str; 8] =
     ["pre-install", "post-install", "pre-upgrade", "post-upgrade", "crd-install", "PreSync", "Sync", "PostSync"];
 
 /// A Kubernetes object, in the form that `kubectl apply` accepts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Manifest(pub Value);
 
@@ -92,7 +92,7 @@ impl fmt::Display for Manifests {
 }
 
 /// The manifests or fields that are assigned to one cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedManifests {
     /// The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and the overrides that

@@ -8,7 +8,6 @@ use crds::{Verdict, short_sha256};
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryTarget};
-use crate::model::decision::MAX_MEMBERS_PER_DECISION;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally};
 use crate::{
@@ -97,7 +96,7 @@ impl<'a> Preflight<'a> {
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
     pub fn worst_finding<'t>(&self, tally: &'t Tally) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
         // One decision assigns no more members than this.
-        let count = self.run.stage().concurrency_limit.min(MAX_MEMBERS_PER_DECISION + 1);
+        let count = self.run.stage().concurrency_limit.min(self.inputs.batch_size + 1);
         let findings = self.next_members(tally, count).filter_map(|name| {
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {

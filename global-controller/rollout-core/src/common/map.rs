@@ -1,25 +1,76 @@
 //! A persistent map whose clones share structure.
 //!
-//! A decision reads the records of up to ten thousand members and changes only a few. Cloning the map is O(1), and only
-//! the changed entries are copied.
+//! A decision reads the records of up to ten thousand members and changes only a few. Cloning the map is O(1), and
+//! [`Map::changes_since`] finds what differs from an earlier clone without reading the rest (ADR 62).
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
 use std::ops::Index;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
-use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// The size at which a chunk is split in two. The first write after a clone copies one chunk and the list of chunks.
+/// Both have about 100 pointers with 10,000 entries.
+const CHUNK_SIZE: usize = 128;
+
+/// A key and its value, which an index can refer to without a copy.
+pub type MapEntry<V, K = String> = Arc<(K, V)>;
+
+/// Consecutive entries in key order. Never empty.
+type Chunk<V, K> = Arc<Vec<MapEntry<V, K>>>;
+
+/// The index of a chunk, and an index in that chunk.
+type Position = (usize, usize);
+
 /// An ordered map, usually keyed by name, whose clones share structure.
-///
-/// Comparing a map with an unmodified clone is O(1).
-pub struct Map<V, K: Ord = String>(Arc<RedBlackTreeMapSync<K, V>>);
+pub struct Map<V, K: Ord = String> {
+    chunks: Arc<Vec<Chunk<V, K>>>,
+    len: usize,
+    /// The position of the last lookup, which affects only speed. Most lookups are for the same key or the next one.
+    hint: AtomicUsize,
+}
 
 impl<V, K: Ord> Map<V, K> {
     /// Creates an empty map.
     pub fn new() -> Self {
-        Self(Arc::new(RedBlackTreeMapSync::new_sync()))
+        Self { chunks: Arc::default(), len: 0, hint: AtomicUsize::new(0) }
+    }
+
+    fn entry_at(&self, (chunk, index): Position) -> Option<&MapEntry<V, K>> {
+        self.chunks.get(chunk)?.get(index)
+    }
+
+    fn position_after(&self, (chunk, index): Position) -> Position {
+        if self.entry_at((chunk, index + 1)).is_some() { (chunk, index + 1) } else { (chunk + 1, 0) }
+    }
+
+    /// Returns the position of a key or, as the error, the position at which to insert it.
+    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Position, Position>
+    where
+        K: Borrow<Q>,
+    {
+        let compare = |entry: &MapEntry<V, K>| entry.0.borrow().cmp(key);
+        let hint = self.hint.load(Relaxed);
+        let last = (hint / CHUNK_SIZE, hint % CHUNK_SIZE);
+        let mut nearby = [last, self.position_after(last)].into_iter();
+        let position = if let Some(hit) =
+            nearby.find(|at| self.entry_at(*at).is_some_and(|entry| compare(entry).is_eq()))
+        {
+            hit
+        } else {
+            let chunk = self.chunks.partition_point(|chunk| compare(&chunk[0]).is_le()).saturating_sub(1);
+            (chunk, self.chunks.get(chunk).ok_or((0, 0))?.binary_search_by(compare).map_err(|index| (chunk, index))?)
+        };
+        self.hint.store(position.0 * CHUNK_SIZE + position.1, Relaxed);
+        Ok(position)
+    }
+
+    fn chunk_mut(&mut self, chunk: usize) -> &mut Vec<MapEntry<V, K>> {
+        Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])
     }
 
     /// Returns the value for a key.
@@ -27,7 +78,7 @@ impl<V, K: Ord> Map<V, K> {
     where
         K: Borrow<Q>,
     {
-        self.0.get(key)
+        self.get_key_value(key).map(|(_, value)| value)
     }
 
     /// Returns the stored key and its value.
@@ -35,7 +86,17 @@ impl<V, K: Ord> Map<V, K> {
     where
         K: Borrow<Q>,
     {
-        self.0.get_key_value(key)
+        self.entry_at(self.find(key).ok()?).map(|entry| (&entry.0, &entry.1))
+    }
+
+    /// Returns the value for a key mutably. Clones of the map are not affected.
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q> + Clone,
+        V: Clone,
+    {
+        let (chunk, index) = self.find(key).ok()?;
+        Some(&mut Arc::make_mut(&mut self.chunk_mut(chunk)[index]).1)
     }
 
     /// Returns whether the map contains the key.
@@ -43,47 +104,66 @@ impl<V, K: Ord> Map<V, K> {
     where
         K: Borrow<Q>,
     {
-        self.0.contains_key(key)
+        self.find(key).is_ok()
     }
 
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
-        self.0.size()
+        self.len
     }
 
     /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.len == 0
     }
 
     /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.0.iter()
+        self.chunks.iter().flat_map(|chunk| chunk.iter()).map(|entry| (&entry.0, &entry.1))
     }
 
     /// Iterates over the keys in order.
     pub fn keys(&self) -> impl Iterator<Item = &K> {
-        self.0.keys()
+        self.iter().map(|(key, _)| key)
     }
 
     /// Iterates over the values in key order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
-        self.0.values()
+        self.iter().map(|(_, value)| value)
     }
-}
 
-impl<V: Clone, K: Clone + Ord> Map<V, K> {
-    /// Returns the value for a key mutably. Clones of the map are not affected.
-    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
-    where
-        K: Borrow<Q>,
-    {
-        Arc::make_mut(&mut self.0).get_mut(key)
+    /// Returns a map that shares the entries for which `keep` returns true.
+    #[must_use]
+    pub fn filtered(&self, keep: impl Fn(&K, &V) -> bool) -> Self {
+        let entries = self.chunks.iter().flat_map(|chunk| chunk.iter());
+        let kept: Vec<_> = entries.filter(|entry| keep(&entry.0, &entry.1)).collect();
+        if kept.len() == self.len {
+            return self.clone();
+        }
+        let chunks = kept.chunks(CHUNK_SIZE / 2).map(|chunk| Arc::new(chunk.iter().copied().cloned().collect()));
+        Self { chunks: Arc::new(chunks.collect()), len: kept.len(), hint: AtomicUsize::new(0) }
     }
 
     /// Inserts a value, replacing any existing one.
     pub fn insert(&mut self, key: K, value: V) {
-        Arc::make_mut(&mut self.0).insert_mut(key, value);
+        self.insert_entry(Arc::new((key, value)));
+    }
+
+    /// Inserts an entry, replacing any existing one with its key.
+    pub fn insert_entry(&mut self, entry: MapEntry<V, K>) {
+        match self.find(&entry.0) {
+            Ok((chunk, index)) => self.chunk_mut(chunk)[index] = entry,
+            Err(_) if self.is_empty() => (self.chunks, self.len) = (Arc::new(vec![Arc::new(vec![entry])]), 1),
+            Err((chunk, index)) => {
+                self.len += 1;
+                let entries = self.chunk_mut(chunk);
+                entries.insert(index, entry);
+                if entries.len() == CHUNK_SIZE {
+                    let upper = Arc::new(entries.split_off(CHUNK_SIZE / 2));
+                    Arc::make_mut(&mut self.chunks).insert(chunk + 1, upper);
+                }
+            }
+        }
     }
 
     /// Removes a key and returns whether it was present.
@@ -91,13 +171,55 @@ impl<V: Clone, K: Clone + Ord> Map<V, K> {
     where
         K: Borrow<Q>,
     {
-        Arc::make_mut(&mut self.0).remove_mut(key)
+        let Ok((chunk, index)) = self.find(key) else { return false };
+        self.len -= 1;
+        self.chunk_mut(chunk).remove(index);
+        if self.chunks[chunk].is_empty() {
+            Arc::make_mut(&mut self.chunks).remove(chunk);
+        }
+        true
+    }
+}
+
+impl<V: PartialEq, K: Ord> Map<V, K> {
+    /// Iterates, in key order, over `(key, value in before, value in self)` wherever the values differ. Chunks and entries
+    /// that the maps share are not read.
+    pub fn changes_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {
+        let start = (if Arc::ptr_eq(&self.chunks, &before.chunks) { self.chunks.len() } else { 0 }, 0);
+        let (mut old_at, mut new_at) = (start, start);
+        std::iter::from_fn(move || {
+            loop {
+                let (old, new) = (before.entry_at(old_at), self.entry_at(new_at));
+                let order = match (old, new) {
+                    (Some(old), Some(new)) if Arc::ptr_eq(old, new) => {
+                        (old_at, new_at) = if Arc::ptr_eq(&before.chunks[old_at.0], &self.chunks[new_at.0]) {
+                            ((old_at.0 + 1, 0), (new_at.0 + 1, 0))
+                        } else {
+                            (before.position_after(old_at), self.position_after(new_at))
+                        };
+                        continue;
+                    }
+                    (Some(old), Some(new)) => old.0.cmp(&new.0),
+                    (Some(_), None) => Ordering::Less,
+                    (None, _) => Ordering::Greater,
+                };
+                let old = old.filter(|_| order.is_le()).inspect(|_| old_at = before.position_after(old_at));
+                let new = new.filter(|_| order.is_ge()).inspect(|_| new_at = self.position_after(new_at));
+                let change = (&old.or(new)?.0, old.map(|entry| &entry.1), new.map(|entry| &entry.1));
+                if change.1 != change.2 {
+                    return Some(change);
+                }
+            }
+        })
     }
 }
 
 impl<V, K: Ord> Clone for Map<V, K> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self { chunks: Arc::clone(&self.chunks), len: self.len, hint: AtomicUsize::new(0) }
     }
 }
 
@@ -109,7 +231,7 @@ impl<V, K: Ord> Default for Map<V, K> {
 
 impl<V: PartialEq, K: Ord> PartialEq for Map<V, K> {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || (self.len() == other.len() && self.iter().eq(other.iter()))
+        self.len == other.len && self.changes_since(other).next().is_none()
     }
 }
 
@@ -125,8 +247,9 @@ impl<V, K: Ord + Borrow<Q>, Q: Ord + ?Sized> Index<&Q> for Map<V, K> {
     type Output = V;
 
     /// Panics if the key is not present, like the standard library maps.
+    #[expect(clippy::expect_used, reason = "the contract of `Index`")]
     fn index(&self, key: &Q) -> &V {
-        &self.0[key]
+        self.get(key).expect("the key is in the map")
     }
 }
 
@@ -180,5 +303,30 @@ mod tests {
         let text = serde_json::to_string(&map).unwrap_or_default();
         assert_eq!(text, r#"{"a":1,"b":2}"#);
         assert_eq!(serde_json::from_str::<Map<u32>>(&text).ok(), Some(map));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn contents_and_changes_match_a_standard_map(
+            rounds in proptest::collection::vec(proptest::collection::vec((0..600_u16, 1..150_u16, 0..3_u8), 0..4), 1..8),
+        ) {
+            let (mut map, mut model) = (Map::<u8, u16>::new(), std::collections::BTreeMap::new());
+            for ranges in rounds {
+                let (map_before, model_before) = (map.clone(), model.clone());
+                for (key, value) in ranges.into_iter().flat_map(|(first, count, value)| (first..first + count).map(move |key| (key, value))) {
+                    if value == 0 {
+                        assert_eq!(map.remove(&key), model.remove(&key).is_some());
+                    } else {
+                        map.insert(key, value);
+                        model.insert(key, value);
+                    }
+                }
+                assert!(map.len() == model.len() && map.iter().eq(&model) && map_before.iter().eq(&model_before));
+                assert!((0..750).all(|key| map.get(&key) == model.get(&key)));
+                let expected = (0..750).map(|key| (key, model_before.get(&key), model.get(&key)));
+                let found = map.changes_since(&map_before).map(|(key, old, new)| (*key, old, new));
+                assert!(found.eq(expected.filter(|(_, old, new)| old != new)));
+            }
+        }
     }
 }

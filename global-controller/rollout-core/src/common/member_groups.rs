@@ -75,6 +75,13 @@ impl<P: Copy + Ord> MemberGroups<P> {
         self.groups.get(&category).into_iter().flatten().filter_map(|position| self.names.get(*position))
     }
 
+    /// Iterates over the members in all other categories, in plan order.
+    pub fn not_in(&self, category: P) -> impl Iterator<Item = &String> {
+        let others = self.groups.iter().filter(|(other, _)| **other != category);
+        let positions: BTreeSet<&usize> = others.flat_map(|(_, positions)| positions).collect();
+        positions.into_iter().filter_map(|position| self.names.get(*position))
+    }
+
     /// Returns the names of the members in a category, in plan order.
     pub fn names(&self, category: P) -> Vec<String> {
         self.in_category(category).cloned().collect()

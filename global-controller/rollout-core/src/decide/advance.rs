@@ -213,7 +213,7 @@ pub(super) fn advance_catch_up_waves(draft: &mut Draft<'_>, kind: CampaignKind, 
 
 /// Returns whether a member is left for another catch-up wave, and no member is in progress.
 pub(super) fn can_start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
-    draft.run(kind).and_then(next_catch_up_stage).is_some() && draft.tally(kind).is_some_and(Tally::is_settled)
+    draft.run(kind).and_then(Run::next_catch_up_stage).is_some() && draft.tally(kind).is_some_and(Tally::is_settled)
 }
 
 /// Starts a wave sized to the concurrency limit. Returns `false` if no member is left or a member is still in progress.
@@ -223,17 +223,12 @@ fn start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
     }
     let inputs = draft.inputs;
     let Some((campaign, records)) = draft.campaign_mut(kind) else { return false };
-    let Some(index) = next_catch_up_stage(&campaign.run) else { return false };
+    let Some(index) = campaign.run.next_catch_up_stage() else { return false };
     let stage = campaign.run.stage_at(index);
     let limit = stage.concurrency_limit.max(stage.max_concurrency.resolve_ceil(stage.members));
     let count = campaign.start_members(limit, |_, stage| stage == index, records, inputs);
     stages::record_catch_up(draft, kind, count);
     count > 0
-}
-
-/// Returns the first stage that has succeeded and has members whose wave has not started.
-fn next_catch_up_stage(run: &Run) -> Option<usize> {
-    run.stages.iter().position(|stage| stage.has_succeeded() && stage.started < stage.members)
 }
 
 /// Clears [`crate::RunFailure::catch_up_deadline`] once it has passed or the catch-up has nothing more to do.

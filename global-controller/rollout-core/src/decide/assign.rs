@@ -14,7 +14,6 @@ use super::draft::Draft;
 use super::{advance, build_assignment, gate, late_rollback};
 use crate::analysis::Preflight;
 use crate::model::campaign::CampaignKind;
-use crate::model::decision::MAX_MEMBERS_PER_DECISION;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally, earlier_rollback_deadline};
 use crate::recovery::belongs_to_run;
@@ -26,11 +25,12 @@ use crate::{AssignmentPolicy, MemberPhase, MemberRecord, Rollout, Run, RunPhase,
 /// starts in the new run. Otherwise a bad revision that is stuck on a member of a later wave would block its own fix.
 pub(super) fn assign_members(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
     let Some(run) = draft.run(kind).filter(|run| may_assign(draft, kind, rollout, run)).cloned() else { return };
+    let batch_size = draft.inputs.batch_size;
     let Some(tally) = draft.tally(kind) else { return };
     let is_blocked = run.is_progressing() && tally.blocks_progress(&run);
     let nothing_updated = run.step_number() <= 1 && tally.assigned == 0;
     let ready_members: Vec<Vec<String>> =
-        (0..run.stages.len()).map(|stage| next_ready_members(tally, &run, stage)).collect();
+        (0..run.stages.len()).map(|stage| next_ready_members(tally, &run, stage, batch_size)).collect();
     assign_observe(draft, kind, rollout, &run, nothing_updated);
     // A member with an unresolved placeholder does not hold a catch-up, so its wave may have just ended.
     draft.has_more |= advance::may_catch_up(draft, kind, rollout) && advance::can_start_wave(draft, kind);
@@ -47,12 +47,12 @@ pub(super) fn assign_members(draft: &mut Draft<'_>, kind: CampaignKind, rollout:
 }
 
 /// Returns the ready members of a stage that may be updated next.
-fn next_ready_members(tally: &Tally, run: &Run, stage: usize) -> Vec<String> {
+fn next_ready_members(tally: &Tally, run: &Run, stage: usize, batch_size: usize) -> Vec<String> {
     // Failure domain limits choose among all ready members. Otherwise list only as many as can be assigned. The list
     // may exceed the per-decision maximum by one, so that `has_more` is set if members remain.
     let needs_all = run.pipeline.order.as_ref().is_some_and(|order| order.max_per_domain.is_some());
     let capacity = tally.capacity(run, stage);
-    let limit = if needs_all && capacity > 0 { usize::MAX } else { capacity.min(MAX_MEMBERS_PER_DECISION + 1) };
+    let limit = if needs_all && capacity > 0 { usize::MAX } else { capacity.min(batch_size + 1) };
     tally.in_stage(stage, MemberCategory::Ready).take(limit.min(tally.stage(stage).ready)).cloned().collect()
 }
 
@@ -133,7 +133,7 @@ fn start_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str
 /// Returns whether the member already has an `Observe` assignment for this run.
 fn has_observe_assignment(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
     let assignment = draft.inputs.assignments.get(name);
-    assignment.is_some_and(|assignment| assignment.spec.intent == Intent::Observe && belongs_to_run(assignment, run))
+    assignment.is_some_and(|assignment| assignment.intent == Intent::Observe && belongs_to_run(assignment, run))
 }
 
 fn assign_apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, stage: usize, ready_members: &[String]) {
@@ -234,7 +234,7 @@ fn desired_policy(
 
 /// Returns whether the member has the assignment that its record refers to.
 fn has_assignment(draft: &Draft<'_>, name: &str, record: &MemberRecord, intent: Intent) -> bool {
-    let assignment = draft.inputs.assignments.get(name).map(|assignment| &assignment.spec);
+    let assignment = draft.inputs.assignments.get(name);
     assignment.is_some_and(|assignment| assignment.intent == intent && assignment.rollout.run == record.run)
 }
 

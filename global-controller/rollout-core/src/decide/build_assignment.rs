@@ -93,7 +93,7 @@ pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, r
 /// member's record keeps referring to the same run.
 pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolicy) {
     let (inputs, now) = (draft.inputs, draft.inputs.now);
-    let current = inputs.assignments.get(name).map(|assignment| &assignment.spec);
+    let current = inputs.assignments.get(name);
     let Some(current) = current.filter(|spec| spec.intent != Intent::Withdraw) else { return };
     let Some(record) = draft.record_mut(name) else { return };
     record.policy = policy;
@@ -121,7 +121,7 @@ fn accepted_hash(draft: &Draft<'_>, name: &str) -> Option<String> {
     let record = draft.state.members.get(name)?;
     let has_converged = matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
     let accepted = draft.state.header.accepted_revision.as_ref();
-    let current = draft.inputs.assignments.get(name).map(|assignment| &assignment.spec);
+    let current = draft.inputs.assignments.get(name);
     let current = current.filter(|spec| has_converged && Some(&spec.revision) == accepted);
     current.map_or_else(|| record.accepted_hash.clone(), RolloutAssignmentSpec::content_hash)
 }
@@ -166,13 +166,13 @@ fn build_spec(
     RolloutAssignmentSpec {
         member: member.to_owned(),
         binding: draft.inputs.binding(member).cloned().unwrap_or_default(),
-        rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number },
+        rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number }.into(),
         revision: run.revision.clone(),
         intent,
         fence: Fence::default(),
-        workload,
-        manifests,
-        on_behalf_of,
+        workload: workload.map(Into::into),
+        manifests: manifests.map(Into::into),
+        on_behalf_of: on_behalf_of.map(Into::into),
         expected_hash: None,
         previous,
         inherited: draft.state.members.get(member).and_then(|record| record.inherited.clone()),

@@ -15,14 +15,9 @@ use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
 use crate::{MemberPhase, MemberSelection, Rollout, RolloutState, RunPhase, Target, WaitingOn, catch_up_targets};
 
-/// The maximum number of claims taken in a decision that also writes assignments. If more are missing, they are taken
-/// first in separate decisions, so that assignments never compete with claims for transaction capacity.
-const MAX_CLAIMS_WITH_ASSIGNMENTS: usize = 16;
-
-/// The maximum number of claims taken or released in one decision. The rest of the transaction is reserved for rolling
-/// back failed members.
-const MAX_CLAIMS_PER_DECISION: usize = 40;
-
+/// The number of claims that one decision takes or releases, per member of its batch size. A rollout's claims are one
+/// record, so this bounds only the time and memory of the decision.
+const CLAIMS_PER_BATCH_MEMBER: usize = 40;
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;
 
@@ -63,13 +58,20 @@ pub(super) fn acquire_claims(
         }
         return ClaimedMembers::default();
     }
-    for (member, target) in availability.free.iter().take(MAX_CLAIMS_PER_DECISION) {
-        let claim = claim_of(rollout);
-        draft.push_claim_command(Command::Claim { member: member.clone(), target: target.clone(), claim });
+    let mut remaining = CLAIMS_PER_BATCH_MEMBER * draft.inputs.batch_size;
+    let mut unclaimed = BTreeSet::new();
+    for (member, targets) in &availability.free {
+        for target in targets.iter().take(remaining) {
+            draft.push_command(Command::Claim {
+                member: member.clone(),
+                target: target.clone(),
+                claim: claim_of(rollout),
+            });
+        }
+        unclaimed.extend((targets.len() > remaining).then_some(member.as_str()));
+        remaining = remaining.saturating_sub(targets.len());
     }
-    draft.has_more |= availability.free.len() > MAX_CLAIMS_WITH_ASSIGNMENTS;
-    let unclaimed: BTreeSet<&str> =
-        availability.free.iter().skip(MAX_CLAIMS_PER_DECISION).map(|(member, _)| member.as_str()).collect();
+    draft.has_more |= !unclaimed.is_empty();
     let planned: BTreeSet<&String> = draft.state.planned_members().iter().collect();
     let contested = availability.contested_members();
     // A conflict over a new object must not remove members from the latest run, because others would move up in its plan.
@@ -164,7 +166,7 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
     }
     let is_withdrawn = |name: &String| {
         let is_committed =
-            draft.inputs.assignments.get(name).is_some_and(|assignment| assignment.spec.intent == Intent::Withdraw);
+            draft.inputs.assignments.get(name).is_some_and(|assignment| assignment.intent == Intent::Withdraw);
         draft.state.phase_of(name) == MemberPhase::Withdrawing && is_committed
     };
     let retained_members: BTreeSet<String> =
@@ -175,14 +177,23 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
 fn release_claims(draft: &mut Draft<'_>, keep: impl Fn(&RolloutState, &String, &Target) -> bool) {
     let inputs = draft.inputs;
     let uid = draft.state.header.uid.clone();
+    // Several phases may release the same claim.
+    let already_released: BTreeSet<_> = draft
+        .commands
+        .iter()
+        .filter_map(|command| match command {
+            Command::Release { member, target } => Some((member, target)),
+            _ => None,
+        })
+        .collect();
     let should_release = |member: &String, target: &Target| {
-        !keep(&draft.state, member, target) && !draft.is_releasing_claim(member, target)
+        !keep(&draft.state, member, target) && !already_released.contains(&(member, target))
     };
     let mut releasable = inputs.claims.held_by(&uid).filter(|(member, target)| should_release(member, target));
-    let released = releasable.by_ref().take(MAX_CLAIMS_PER_DECISION).collect::<Vec<_>>();
+    let released = releasable.by_ref().take(CLAIMS_PER_BATCH_MEMBER * inputs.batch_size).collect::<Vec<_>>();
     let has_more = releasable.next().is_some();
     for (member, target) in released {
-        draft.push_claim_command(Command::Release { member: member.clone(), target: target.clone() });
+        draft.push_command(Command::Release { member: member.clone(), target: target.clone() });
     }
     draft.has_more |= has_more;
 }

@@ -3,7 +3,7 @@
 //!
 //! The functions here change the [`Draft`], the decision under construction.
 
-use crds::{Intent, RolloutAssignment};
+use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
 use super::{claims, inherit, membership, observe, rollback};
@@ -39,7 +39,7 @@ fn withdraw_all(draft: &mut Draft<'_>) {
         let is_retained = inherit::retain_previous_state(draft, &name);
         let assignment = draft.inputs.assignments.get(&name);
         // Forgetting a member takes all of its operations in the transaction.
-        if is_retained && assignment.is_none_or(|assignment| assignment.spec.intent == Intent::Withdraw) {
+        if is_retained && assignment.is_none_or(|assignment| assignment.intent == Intent::Withdraw) {
             draft.has_more = true;
         } else {
             membership::withdraw_member(draft, &name, is_retained);
@@ -55,7 +55,7 @@ fn withdraw_all(draft: &mut Draft<'_>) {
     let is_committed = |name: &String| {
         let assignment = draft.inputs.assignments.get(name);
         let intent = if must_roll_back_first(draft, name) { Intent::Rollback } else { Intent::Withdraw };
-        assignment.is_some_and(|assignment| assignment.spec.intent == intent)
+        assignment.is_some_and(|assignment| assignment.intent == intent)
     };
     if !draft.state.header.finalizer_released && !draft.has_more && draft.state.members.keys().all(is_committed) {
         draft.state.header.finalizer_released = true;
@@ -78,7 +78,7 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
         MemberPhase::RollingBack { since } => since.max(inputs.leading_since),
         _ => return false,
     };
-    let is_rollback = |assignment: &RolloutAssignment| assignment.spec.intent == Intent::Rollback;
+    let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
     is_left_over_from_run && is_assigned && since + run.strategy.failure_rules.deadline_millis() > now
 }

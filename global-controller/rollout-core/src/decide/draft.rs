@@ -10,22 +10,11 @@ use std::mem::Discriminant;
 
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::model::campaign::CampaignKind;
-use crate::model::decision::{Command, Event, EventKind, MAX_MEMBERS_PER_DECISION};
+use crate::model::decision::{Command, Event, EventKind};
 use crate::progress::rollback::RollbackProgress;
 use crate::progress::tally::Tally;
 use crate::status::view::CachedTallies;
-use crate::{Campaign, Inputs, Map, MemberRecord, RolloutState, Run, RunPhase, Target};
-
-/// The transaction operations that one member needs: its record and its assignment, plus its report when the member is
-/// forgotten.
-const MEMBER_OPERATIONS: usize = 3;
-/// The transaction operations available for members and claims.
-///
-/// A store transaction is limited to 100 operations, including conditions. Members and claims may use 90. The other 10
-/// are reserved for the header, its condition, the plan, the decision record, and the six operations of the history.
-const MAX_OPERATIONS: usize = MEMBER_OPERATIONS * MAX_MEMBERS_PER_DECISION;
-/// The transaction operations that one claim needs: the write and its condition.
-const CLAIM_OPERATIONS: usize = 2;
+use crate::{Campaign, Inputs, Map, MemberRecord, RolloutState, Run, RunPhase};
 
 /// A decision under construction.
 pub(super) struct Draft<'a> {
@@ -42,7 +31,7 @@ pub(super) struct Draft<'a> {
     pub commands: Vec<Command>,
     /// The members whose records this decision may have changed. Transaction capacity is reserved for each of them.
     pub changed_members: BTreeSet<String>,
-    claim_count: usize,
+
     tallies: TallyCaches,
     /// In an incremental decision, the members to reexamine because their inputs may have changed. `None` in a full
     /// decision, which examines all members.
@@ -102,7 +91,7 @@ impl<'a> Draft<'a> {
             needs_replan: false,
             commands: Vec::new(),
             changed_members: BTreeSet::new(),
-            claim_count: 0,
+
             tallies: TallyCaches::default(),
             dirty_members: None,
             members_to_recheck: BTreeSet::new(),
@@ -114,18 +103,18 @@ impl<'a> Draft<'a> {
 
     /// Creates an incremental draft from the previous decision's carryover.
     ///
-    /// It reexamines only the `reported_members`, the members that the carryover lists, and those whose deadline has
+    /// It reexamines only the `changed_members`, the members that the carryover lists, and those whose deadline has
     /// passed.
     pub fn incremental(
         state: &RolloutState,
         inputs: &'a Inputs,
         carryover: Carryover,
-        reported_members: BTreeSet<String>,
+        changed_members: BTreeSet<String>,
     ) -> Self {
         let Carryover { tallies, mut members_to_recheck, mut unprocessed_report_positions, outdated_policy_members } =
             carryover;
         let now = inputs.now;
-        members_to_recheck.extend(reported_members);
+        members_to_recheck.extend(changed_members);
         members_to_recheck.extend(tallies.latest.iter().flat_map(|tally| tally.groups.due_until(now)).cloned());
         members_to_recheck.extend(
             tallies
@@ -165,8 +154,10 @@ impl<'a> Draft<'a> {
 
     /// Reserves transaction capacity to change a member. If there is none, sets `has_more` and returns `false`.
     pub fn reserve_member(&mut self, member: &str) -> bool {
-        self.changed_members.contains(member)
-            || (self.check_capacity(1, 0) && self.changed_members.insert(member.to_owned()))
+        let fits = self.changed_members.contains(member)
+            || (self.changed_members.len() < self.inputs.batch_size && self.changed_members.insert(member.to_owned()));
+        self.has_more |= !fits;
+        fits
     }
 
     /// Like [`Self::reserve_member`], but also carries the member over to the next decision if there is no capacity.
@@ -177,32 +168,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns whether the transaction has capacity for this many more members and claims. If not, sets `has_more`.
-    pub fn check_capacity(&mut self, members: usize, claims: usize) -> bool {
-        let operations =
-            MEMBER_OPERATIONS * (self.changed_members.len() + members) + CLAIM_OPERATIONS * (self.claim_count + claims);
-        let fits = operations <= MAX_OPERATIONS;
-        self.has_more |= !fits;
-        fits
-    }
-
     pub fn push_command(&mut self, command: Command) {
         self.commands.push(command);
-    }
-
-    /// Adds a command that takes or releases a claim, if the transaction has capacity. If not, sets `has_more`.
-    pub fn push_claim_command(&mut self, command: Command) {
-        if self.check_capacity(0, 1) {
-            self.claim_count += 1;
-            self.commands.push(command);
-        }
-    }
-
-    /// Returns whether this decision already releases the claim. Several code paths may release it, and a transaction
-    /// must not write a key twice.
-    pub fn is_releasing_claim(&self, member: &str, target: &Target) -> bool {
-        let is_release = |command: &Command| matches!(command, Command::Release { member: released_member, target: released_target } if released_member == member && released_target == target);
-        self.commands.iter().any(is_release)
     }
 
     pub fn emit_event(&mut self, kind: EventKind, reason: &'static str, message: &str) {
@@ -322,12 +289,16 @@ fn run_phase(state: &RolloutState) -> Option<(i64, Discriminant<RunPhase>)> {
 impl TallyCaches {
     /// Marks a member as stale in all tallies.
     fn mark_stale(&mut self, member: &str) {
-        for stale_members in [
-            &mut self.latest.stale_members,
-            &mut self.catch_up.stale_members,
-            &mut self.rollback_progress.stale_members,
-        ] {
-            stale_members.insert(member.to_owned());
+        self.latest.mark_stale(member);
+        self.catch_up.mark_stale(member);
+        self.rollback_progress.mark_stale(member);
+    }
+}
+
+impl<T> MemberCache<T> {
+    fn mark_stale(&mut self, member: &str) {
+        if self.value.is_some() {
+            self.stale_members.insert(member.to_owned());
         }
     }
 }

@@ -80,7 +80,8 @@ fn is_same_except_members(state: &RolloutState, state_before: &RolloutState) -> 
 
 fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let tallies = draft.take_tallies();
-    let view = RolloutView::for_decision(&draft.state, draft.inputs, tallies);
+    let mut view = RolloutView::for_decision(&draft.state, draft.inputs, tallies);
+    view.is_plan_current = draft.dirty_members.is_some();
     let waiting_reason = select::select_reason(&view);
     let catch_up_hold_reason = catch_up_hold(&view, waiting_reason.as_ref());
     let firing_alerts = alerts::firing_alerts(&view, waiting_reason.as_ref(), catch_up_hold_reason.as_ref());

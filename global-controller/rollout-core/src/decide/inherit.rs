@@ -44,10 +44,9 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     if !draft.state.is_updated(record) || matches!(record.phase, MemberPhase::RolledBack { .. }) {
         return None;
     }
-    let mut origin = record.inherited.clone().unwrap_or(PreviousStateOrigin {
-        applied: record.updated == UpdateStatus::Yes,
-        ..PreviousStateOrigin::default()
-    });
+    let mut origin = record.inherited.clone().unwrap_or(
+        PreviousStateOrigin { applied: record.updated == UpdateStatus::Yes, ..PreviousStateOrigin::default() }.into(),
+    );
     if record.inherited.is_none() || record.assigned_at != 0 || record.phase.is_rollback_assigned() {
         let name = if run.payload.is_on_hub() { format!("{}.{name}", header.name) } else { header.name.clone() };
         origin.rollouts.insert(0, DeletedRollout { name, uid: header.uid.clone() });
@@ -64,7 +63,7 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
             .accepted_revision
             .clone()
             .filter(|accepted| *accepted != run.revision && record.run > header.settled_run),
-        origin,
+        origin: origin.into_inner(),
     })
 }
 
@@ -145,7 +144,8 @@ fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) 
 fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     let manifests = run.payload.manifests().into_iter().flat_map(|manifests| &manifests.objects);
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
-    record.inherited = Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() });
+    record.inherited =
+        Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into());
     record.previous = Some(state.previous.clone());
     record.containers = state.origin.containers.iter().cloned().collect();
     record.updated = UpdateStatus::Yes;
@@ -177,7 +177,7 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) {
     }
     let since = draft.inputs.now;
     let Some(record) = draft.record_mut(name) else { return };
-    let previous = PreviousState::from_observation(observed, &assignment.spec.revision);
+    let previous = PreviousState::from_observation(observed, &assignment.revision);
     (record.previous, record.inherited) = (Some(previous.clone()), None);
     if record.phase != MemberPhase::Deferred {
         record.phase = MemberPhase::RollingBack { since };
@@ -186,7 +186,7 @@ pub(super) fn replace_outdated_previous(draft: &mut Draft<'_>, name: &str) {
         fence: Fence::default(),
         previous: Some(previous.clone()),
         inherited: None,
-        ..assignment.spec.clone()
+        ..assignment.clone()
     };
     convert_to_rollback(&mut spec, record, &previous);
     draft.push_command(Command::Assign { member: name.to_owned(), spec: Box::new(spec) });

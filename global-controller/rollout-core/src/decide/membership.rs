@@ -71,12 +71,12 @@ pub(super) fn forget_deleted_members(draft: &mut Draft<'_>) {
 /// Returns `true` if there is any such member, in which case the decision does nothing else and sets `has_more`.
 pub(super) fn forget_rebound_members(draft: &mut Draft<'_>) -> bool {
     let inputs = draft.inputs;
-    // Only reports change in an incremental decision.
+    // No binding changes in an incremental decision.
     if draft.dirty_members.is_some() {
         return false;
     }
     for (name, assignment) in inputs.assignments.iter() {
-        let old = &assignment.spec.binding;
+        let old = &assignment.binding;
         if inputs.binding(name).is_none_or(|binding| binding.serial <= old.serial) {
             continue;
         }
@@ -114,7 +114,7 @@ fn reopen_wave(draft: &mut Draft<'_>, name: &str) {
 pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot: bool) {
     let has_agent = draft.inputs.has_agent(name);
     match draft.inputs.assignments.get(name).filter(|_| has_agent) {
-        Some(assignment) if assignment.spec.intent == Intent::Withdraw => {
+        Some(assignment) if assignment.intent == Intent::Withdraw => {
             let reported = draft.inputs.report(name);
             if reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Withdrawn) {
                 forget_member(draft, name);
@@ -125,7 +125,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &str, retain_snapshot
                 draft.state.members.get(name).is_some_and(|record| record.phase == MemberPhase::Withdrawing);
             if !is_withdrawing && draft.reserve_member(name) {
                 draft.update_record(CampaignKind::Latest, name, |record| record.phase = MemberPhase::Withdrawing);
-                build_assignment::withdraw(draft, &assignment.spec, retain_snapshot);
+                build_assignment::withdraw(draft, assignment, retain_snapshot);
             }
         }
         None => forget_member(draft, name),
@@ -151,7 +151,7 @@ fn record_orphaned_cluster(draft: &mut Draft<'_>, name: &str) {
         .get(name)
         .filter(|record| has_earlier_update(record) || draft.state.phase_of(name).is_assigned());
     let Some((record, assignment)) = record.zip(draft.inputs.assignments.get(name)) else { return };
-    let (cluster_id, assigned_at) = (assignment.spec.binding.cluster_id.clone(), record.assigned_at);
+    let (cluster_id, assigned_at) = (assignment.binding.cluster_id.clone(), record.assigned_at);
     if let Some(run) = draft.run_mut(CampaignKind::Latest).filter(|run| !run.is_finished())
         && !cluster_id.is_empty()
         && run.orphaned_clusters.len() < MAX_ORPHANED_CLUSTERS

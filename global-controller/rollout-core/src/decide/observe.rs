@@ -4,13 +4,13 @@
 //! run or the catch-up) at a time. A full decision examines all members, and an incremental one only those whose inputs
 //! may have changed.
 
-use crds::{Intent, PodState, PreviousState, ReportOutcome, Revision, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Intent, PodState, PreviousState, ReportOutcome, Revision, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::draft::Draft;
 use super::inherit;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
-use crate::model::decision::{EventKind, MAX_MEMBERS_PER_DECISION};
+use crate::model::decision::EventKind;
 use crate::progress::reports::{current_report, proves_health, rollback_report};
 use crate::progress::rollback::proves_rollback;
 use crate::{
@@ -44,14 +44,14 @@ fn process_reports(draft: &mut Draft<'_>, kind: CampaignKind) {
         if let Some((next, report)) = record_if_changed_by_report(draft, &campaign.run, name) {
             updates.push((position, name.clone(), next, report));
         }
-        if updates.len() > MAX_MEMBERS_PER_DECISION {
+        if updates.len() > draft.inputs.batch_size {
             // More members changed than fit in one decision. Each entry of `updates` is (position in the plan, name,
             // new record, report), and the next decision continues from the last position.
             break;
         }
     }
     let last_examined =
-        updates.last().filter(|_| updates.len() > MAX_MEMBERS_PER_DECISION).map(|(position, ..)| *position);
+        updates.last().filter(|_| updates.len() > draft.inputs.batch_size).map(|(position, ..)| *position);
     let mut remaining_positions =
         last_examined.map(|position| unprocessed_report_positions.split_off(&position)).unwrap_or_default();
     for (position, name, next, report) in updates {
@@ -99,7 +99,7 @@ fn update_rollback_check(draft: &mut Draft<'_>) {
     let mut check = run.rollback_check.clone();
     for (name, record) in draft.dirty_records().filter(|(_, record)| record.run == run.number) {
         let Some((assignment, report)) = current_report(run, name, record.phase, draft.inputs) else { continue };
-        if assignment.spec.intent != Intent::Apply || report.applied_hash.is_none() {
+        if assignment.intent != Intent::Apply || report.applied_hash.is_none() {
             continue;
         }
         if let Some(reason) = &report.rollback_rejection {
@@ -124,7 +124,7 @@ pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
     let pending = draft.dirty_records().filter(|(_, record)| record.phase.has_pending_rollback());
     let completed = pending.filter_map(|(name, record)| {
         let (assignment, report) = rollback_report(name, inputs)?;
-        proves_rollback(record, assignment, report).then(|| (name.clone(), &assignment.spec.revision))
+        proves_rollback(record, assignment, report).then(|| (name.clone(), &assignment.revision))
     });
     for (name, reverted_revision) in completed.collect::<Vec<_>>() {
         if draft.reserve_or_postpone(&name)
@@ -145,7 +145,7 @@ pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
 /// qualify: it is not reachable, so the duration is unknown, or the run is rolling back.
 fn record_after_report(
     record: &MemberRecord,
-    (assignment, report): (&RolloutAssignment, &RolloutAssignmentStatus),
+    (assignment, report): (&RolloutAssignmentSpec, &RolloutAssignmentStatus),
     ready_millis: Option<Millis>,
     now: Millis,
 ) -> MemberRecord {
@@ -169,7 +169,7 @@ fn record_after_report(
             *since = now;
         }
     }
-    update_previous(&mut next, &assignment.spec.revision, report);
+    update_previous(&mut next, &assignment.revision, report);
     match (record.phase, report.outcome) {
         (MemberPhase::Applying { .. }, ReportOutcome::PreviousChanged) => {
             // Nothing was applied, so observe the current state again.
@@ -180,7 +180,7 @@ fn record_after_report(
         }
         (MemberPhase::Applying { .. } | MemberPhase::Unhealthy { .. }, _) if is_healthy => {
             next.updated = UpdateStatus::Yes;
-            mark_healthy_when_ready(&mut next, &assignment.spec.revision, ready_millis, now);
+            mark_healthy_when_ready(&mut next, &assignment.revision, ready_millis, now);
         }
         (
             MemberPhase::Applying { .. },

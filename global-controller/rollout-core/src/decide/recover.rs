@@ -128,7 +128,7 @@ fn emit_adopted_event(draft: &mut Draft<'_>) {
 
 fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignment) {
     // Take the claim in the same transaction, or another rollout could take it before the missing claims are acquired.
-    if !draft.check_capacity(1, 1) || !draft.reserve_member(name) {
+    if !draft.reserve_member(name) {
         return;
     }
     draft.push_command(Command::DeleteUpload { member: name.to_owned() });
@@ -144,7 +144,7 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     }
     let previous_record = draft.state.members.get(name).cloned();
     draft.set_record(name, record);
-    if draft.state.run().is_some_and(|run| belongs_to_run(assignment, run)) {
+    if draft.state.run().is_some_and(|run| belongs_to_run(&assignment.spec, run)) {
         mark_started(&mut draft.state, name);
     }
     add_to_catch_up(&mut draft.state, name, assignment, previous_record.as_ref());
@@ -175,5 +175,5 @@ fn claim_target(draft: &mut Draft<'_>, name: &str, target: &Target) {
     let created_at = draft.inputs.desired.rollout().map_or(0, |rollout| rollout.created_at);
     let header = &draft.state.header;
     let claim = Claim { uid: header.uid.clone(), rollout: header.name.clone(), created_at };
-    draft.push_claim_command(Command::Claim { member: name.to_owned(), target: target.clone(), claim });
+    draft.push_command(Command::Claim { member: name.to_owned(), target: target.clone(), claim });
 }

@@ -189,6 +189,11 @@ impl Part {
 }
 
 impl Template {
+    /// Returns whether the template has a placeholder for the member label `key`.
+    pub(crate) fn reads_label(&self, key: &str) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Label(label) if label == key))
+    }
+
     /// Parses a built-in template. If parsing fails, the text is used unchanged as the query.
     pub(crate) fn builtin(text: &str) -> Self {
         let literal = || Self { text: text.to_owned(), parts: vec![Part::Text(text.to_owned())] };

@@ -75,10 +75,7 @@ impl Campaign {
     /// Returns the planned members that have neither reached the revision nor failed. After a successful run, these are
     /// the deferred members.
     pub(crate) fn pending_members(&self, records: &Map<MemberRecord>) -> Vec<&str> {
-        self.members_in_phase(records, |phase| {
-            let has_converged = matches!(phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
-            !has_converged && !phase.is_rollback_assigned()
-        })
+        self.members_in_phase(records, MemberPhase::is_pending)
     }
 
     /// Returns the planned members that still need the revision and have not been assigned it.

@@ -1,6 +1,6 @@
 //! Claims on the objects in members. Only one rollout at a time may change an object (rule 7).
 //!
-//! A claim is a record in the store. Only its holder's decisions write or delete it, and each decision commits only if
+//! A rollout's claims are one record in the store. Only its own decisions write it, and each decision commits only if
 //! the holder's header is unchanged, so a decision's view of its own claims is still valid at commit time. A rollout
 //! that has not started takes all of its claims or none, which prevents deadlock.
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Map, Millis, RetainedStates, Rollout, Target};
 
 /// A claim on one object in one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
     /// The holder's `metadata.uid`.
@@ -24,8 +24,11 @@ pub struct Claim {
     pub created_at: Millis,
 }
 
+/// The claims in one member. Members with the same claims share one value.
+pub type MemberClaims = crds::Shared<BTreeMap<Target, Claim>>;
+
 /// The claims by member and target.
-pub type ClaimTable = Map<BTreeMap<Target, Claim>>;
+pub type ClaimTable = Map<MemberClaims>;
 
 /// The claims that a decision about one rollout depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,19 +59,18 @@ impl Claims {
 
     /// Records a claim and returns the claim that it replaced.
     pub fn insert(&mut self, member: &str, target: &Target, claim: Claim) -> Option<Claim> {
-        let mut held = self.held.get(member).cloned().unwrap_or_default();
-        let before = held.insert(target.clone(), claim);
-        self.held.insert(member.to_owned(), held);
-        before
+        if !self.held.contains_key(member) {
+            self.held.insert(member.to_owned(), MemberClaims::default());
+        }
+        self.held.get_mut(member)?.insert(target.clone(), claim)
     }
 
     /// Removes a claim and returns it.
     pub fn release(&mut self, member: &str, target: &Target) -> Option<Claim> {
-        let mut held = self.held.get(member).cloned()?;
+        let held = self.held.get_mut(member)?;
         let before = held.remove(target);
-        self.held.remove(member);
-        if !held.is_empty() {
-            self.held.insert(member.to_owned(), held);
+        if held.is_empty() {
+            self.held.remove(member);
         }
         before
     }

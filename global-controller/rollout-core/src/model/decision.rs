@@ -7,11 +7,8 @@ use serde::Serialize;
 
 use crate::{Claim, Millis, RetainedState, RolloutState, Target};
 
-/// The maximum number of members that change in one decision.
-///
-/// A store transaction is limited to 100 operations. Each member needs up to three, in addition to the header, plan,
-/// decision record and history. Claims need two each and reduce the capacity for members.
-pub const MAX_MEMBERS_PER_DECISION: usize = 30;
+/// An [`Inputs::batch_size`](crate::Inputs::batch_size) whose decisions fit in one transaction of any store backend.
+pub const MIN_BATCH_SIZE: usize = 30;
 
 /// The next state and the commands that produce it.
 #[derive(Clone, Debug, PartialEq)]
@@ -85,6 +82,13 @@ pub enum Command {
     },
     /// Removes the rollout's finalizer. `header.finalizer_released` records the same fact and survives a crash.
     ReleaseFinalizer,
+}
+
+impl Command {
+    /// Returns whether the command takes or releases a claim.
+    pub fn changes_claim(&self) -> bool {
+        matches!(self, Self::Claim { .. } | Self::Release { .. })
+    }
 }
 
 /// A notable occurrence. It becomes a Kubernetes Event and a line in the decision log.

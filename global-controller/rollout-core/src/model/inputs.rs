@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use serde::{Deserialize, Serialize};
 
 use super::hub::{MemberInfo, Reachability};
@@ -28,7 +28,7 @@ pub struct Inputs {
     pub members: Map<MemberInfo>,
     /// The rollout's committed assignments by member. Each assignment fence (`spec.fence`) is derived from the store
     /// revision.
-    pub assignments: Map<RolloutAssignment>,
+    pub assignments: Map<RolloutAssignmentSpec>,
     /// Each member's latest report for this rollout's UID.
     pub reports: Map<RolloutAssignmentStatus>,
     /// The claims on the rollout's targets. Must be as recent as the state.
@@ -41,6 +41,9 @@ pub struct Inputs {
     pub alerts: ReceivedAlerts,
     /// The gate settings.
     pub gates: Arc<GateSettings>,
+    /// The maximum number of members that change in one decision, at least 1. Each needs up to three operations in the
+    /// store transaction.
+    pub batch_size: usize,
     /// Whether the hub watch is up to date. No run progresses while it is stale.
     pub hub_fresh: bool,
     /// The time at which this leader started deciding, or 0 for a read-only caller.
@@ -123,17 +126,6 @@ impl Inputs {
     /// Returns a copy whose time is at least `time`, so that time never goes backward between decisions.
     pub(crate) fn not_before(&self, time: Millis) -> Self {
         Self { now: self.now.max(time), ..self.clone() }
-    }
-
-    /// Returns whether only the time, reports and assignments differ from `before`.
-    pub fn has_only_report_changes(&self, before: &Self) -> bool {
-        let other_inputs = |inputs: &Self| {
-            // Ignore the status. It changes constantly, and is read only when the epoch or the uploads trigger an
-            // adoption.
-            let recovery = inputs.recovery.as_ref().map(|recovery| (recovery.epoch, recovery.assignments.clone()));
-            (recovery, Self { now: 0, reports: Map::new(), assignments: Map::new(), recovery: None, ..inputs.clone() })
-        };
-        other_inputs(self) == other_inputs(before)
     }
 
     /// Returns the reachability of a member's agent. A member without a `MemberCluster` is unreachable. A connected
@@ -237,9 +229,9 @@ impl Inputs {
 
     /// Returns the member's committed assignment and its report on that assignment, matched by the assignment fence. A
     /// report on an earlier assignment is ignored, because it may describe the health of a different revision.
-    pub fn report(&self, member: &str) -> Option<(&RolloutAssignment, &RolloutAssignmentStatus)> {
+    pub fn report(&self, member: &str) -> Option<(&RolloutAssignmentSpec, &RolloutAssignmentStatus)> {
         let assignment = self.assignments.get(member)?;
         let report = self.reports.get(member)?;
-        (report.fence == assignment.spec.fence).then_some((assignment, report))
+        (report.fence == assignment.fence).then_some((assignment, report))
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
+use crds::{OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec, Shared};
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, OnConflict, Stability};
@@ -34,7 +34,7 @@ pub struct MemberRecord {
     /// Set if `previous` is inherited from a deleted rollout, until the agent has applied this rollout's revision. Until
     /// then, `previous` is valid only while the member still runs what the deleted rollout applied (rule 51).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<PreviousStateOrigin>,
+    pub inherited: Option<Shared<PreviousStateOrigin>>,
     /// Whether anything was applied since `previous` was observed.
     pub updated: UpdateStatus,
     /// Whether a revision has been healthy on the member since it last ran `previous`, in this run or a superseded one.
@@ -42,7 +42,7 @@ pub struct MemberRecord {
     pub replaced_previous: bool,
     /// The containers whose images were assigned since `previous` was observed. A rollback restores these.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub containers: BTreeSet<String>,
+    pub containers: Shared<BTreeSet<String>>,
     /// Whether the member was unreachable while it was updating.
     #[serde(default)]
     pub outage: Outage,
@@ -245,6 +245,11 @@ impl MemberPhase {
     /// Returns whether the member was assigned the revision and is not currently healthy.
     pub fn is_updating(self) -> bool {
         matches!(self, Self::Applying { .. } | Self::Unhealthy { .. })
+    }
+
+    /// Returns whether the member has neither reached the revision nor failed.
+    pub(crate) fn is_pending(self) -> bool {
+        !matches!(self, Self::Healthy { .. } | Self::Unhealthy { .. }) && !self.is_rollback_assigned()
     }
 
     /// Returns the phase with an updating member's timer restarted at `since`.

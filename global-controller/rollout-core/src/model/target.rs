@@ -6,7 +6,7 @@ use crds::{AssignedWorkload, CLUSTER_PLACEHOLDER, ObjectRef, WorkloadPayload};
 use serde::{Deserialize, Serialize};
 
 /// An object that a rollout changes in each of its members.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Target {
     /// The kind and API group, without the version, such as `Deployment.apps`. Kinds in the core group have no suffix,

@@ -6,8 +6,10 @@ use super::catch_up::catch_up_after_failure;
 use super::selection::select_members;
 use crate::model::claims::targets_of;
 use crate::{
-    Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target, claim_of, targets,
+    Claim, ClaimTable, Claims, Map, MemberClaims, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target,
+    claim_of, targets,
 };
+use crds::Shared;
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -21,8 +23,8 @@ pub struct Contender<'a> {
 /// The availability of the claims that a rollout needs on its selected members.
 #[derive(Debug, Default)]
 pub(crate) struct ClaimAvailability {
-    /// The claims that no rollout holds.
-    pub free: Vec<(String, Target)>,
+    /// The uncontested members that have unclaimed targets, each with those targets.
+    pub free: Vec<(String, Shared<Vec<Target>>)>,
     /// The members that other rollouts have claimed, keyed by rollout name.
     pub contested: BTreeMap<String, Vec<String>>,
 }
@@ -36,17 +38,21 @@ impl ClaimAvailability {
     /// Checks the given `targets` on all `members`.
     pub fn for_targets(rollout: &Rollout, targets: &[Target], members: &[String], claims: &Claims) -> Self {
         let mut availability = Self::default();
-        for member in members {
+        // Most members have the same claims as the one before, and a payload can have hundreds of objects.
+        let claims_in = |member: &String| (claims.held.get(member), claims.reserved.get(member));
+        for group in members.chunk_by(|member, next| claims_in(member) == claims_in(next)) {
+            let member = &group[0];
             let conflicting_claim = targets.iter().find_map(|target| {
                 let held = claims.holder(member, target).filter(|claim| claim.uid != rollout.uid);
                 held.or_else(|| claims.reservation(member, target))
             });
+            let free: Shared<Vec<_>> =
+                targets.iter().filter(|target| claims.holder(member, target).is_none()).cloned().collect();
             if let Some(claim) = conflicting_claim {
-                availability.contested.entry(claim.rollout.clone()).or_default().push(member.clone());
-                continue;
+                availability.contested.entry(claim.rollout.clone()).or_default().extend_from_slice(group);
+            } else if !free.is_empty() {
+                availability.free.extend(group.iter().map(|member| (member.clone(), free.clone())));
             }
-            let free = targets.iter().filter(|target| claims.holder(member, target).is_none());
-            availability.free.extend(free.map(|target| (member.clone(), target.clone())));
         }
         availability
     }
@@ -88,7 +94,7 @@ pub fn reserved_by_older(
         .chain([rollout])
         .map(|rollout| (rollout.uid.as_str(), rollout))
         .collect();
-    let mut reserved: BTreeMap<String, BTreeMap<Target, Claim>> = BTreeMap::new();
+    let mut reserved: BTreeMap<String, MemberClaims> = BTreeMap::new();
     for older in older {
         let selection = select_members(older, members);
         let is_blocked = |member: &String, target: &Target| {
@@ -104,9 +110,12 @@ pub fn reserved_by_older(
         if is_any_blocked || !selection.missing.is_empty() {
             continue;
         }
+        let wanted: MemberClaims = targets.iter().map(|target| (target.clone(), claim_of(older))).collect();
         for member in selection.members {
-            let claims = reserved.entry(member).or_default();
-            claims.extend(targets.iter().map(|target| (target.clone(), claim_of(older))));
+            reserved
+                .entry(member)
+                .and_modify(|claims| claims.extend(wanted.clone().into_inner()))
+                .or_insert_with(|| wanted.clone());
         }
     }
     reserved.into_iter().collect()

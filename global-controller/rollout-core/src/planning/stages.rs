@@ -115,6 +115,11 @@ impl Run {
         (0..self.stages.len()).filter(|index| !self.stage_at(*index).has_succeeded()).find(is_due)
     }
 
+    /// Returns the first stage that has succeeded and has members whose wave has not started.
+    pub(crate) fn next_catch_up_stage(&self) -> Option<usize> {
+        self.stages.iter().position(|stage| stage.has_succeeded() && stage.started < stage.members)
+    }
+
     /// Returns the empty stage that holds the run: any stage before the first change, and later the current one.
     pub(crate) fn empty_stage(&self) -> Option<&StageProgress> {
         let mut checked = (0..self.stages.len()).filter(|index| !self.has_assigned || *index == self.stage_index);

@@ -205,6 +205,7 @@ impl GateBacktest {
 /// Returns inputs that contain only these members.
 fn minimal_inputs(members: Map<MemberInfo>, inputs: &Inputs) -> Inputs {
     Inputs {
+        batch_size: crate::MIN_BATCH_SIZE,
         now: 0,
         desired: DesiredState::Deleted { generation: 0 },
         members,

@@ -1,6 +1,6 @@
 //! Interprets the reports of agents.
 
-use crds::{Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use crate::{Inputs, MemberPhase, Run};
 
@@ -24,9 +24,9 @@ pub(crate) fn current_report<'a>(
     name: &str,
     phase: MemberPhase,
     inputs: &'a Inputs,
-) -> Option<(&'a RolloutAssignment, &'a RolloutAssignmentStatus)> {
+) -> Option<(&'a RolloutAssignmentSpec, &'a RolloutAssignmentStatus)> {
     let (assignment, report) = inputs.report(name)?;
-    let spec = &assignment.spec;
+    let spec = assignment;
     let intent = if phase.is_assigned() { Intent::Apply } else { Intent::Observe };
     let is_current = spec.intent == intent && spec.rollout.run == run.number && spec.revision == run.revision;
     let is_complete = report.outcome != ReportOutcome::Observed || report.workload.is_some();
@@ -35,13 +35,13 @@ pub(crate) fn current_report<'a>(
 
 /// Returns whether a report proves health at the revision: the agent saw a healthy workload status for the current
 /// generation, with the assigned images.
-pub(crate) fn proves_health(assignment: &RolloutAssignment, report: &RolloutAssignmentStatus) -> bool {
+pub(crate) fn proves_health(assignment: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
     report.outcome == ReportOutcome::Healthy && confirms_applied(assignment, report)
 }
 
 /// Returns whether a report confirms the assigned content, both by hash and by the observed workload.
-pub(crate) fn confirms_applied(assignment: &RolloutAssignment, report: &RolloutAssignmentStatus) -> bool {
-    let spec = &assignment.spec;
+pub(crate) fn confirms_applied(assignment: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
+    let spec = assignment;
     let is_hash_confirmed = report.applied_hash.as_ref().is_none_or(|hash| Some(hash) == spec.content_hash().as_ref());
     is_hash_confirmed && report.workload.as_ref().is_some_and(|workload| spec.may_match(workload))
 }
@@ -68,6 +68,6 @@ pub(crate) fn member_problem(name: &str, report: Option<&RolloutAssignmentStatus
 pub(crate) fn rollback_report<'a>(
     name: &str,
     inputs: &'a Inputs,
-) -> Option<(&'a RolloutAssignment, &'a RolloutAssignmentStatus)> {
-    inputs.report(name).filter(|(assignment, _)| assignment.spec.intent == Intent::Rollback)
+) -> Option<(&'a RolloutAssignmentSpec, &'a RolloutAssignmentStatus)> {
+    inputs.report(name).filter(|(assignment, _)| assignment.intent == Intent::Rollback)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::{
-    AssignedFields, AssignedManifests, Content, PreviousState, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    AssignedFields, AssignedManifests, Content, PreviousState, ReportOutcome, RolloutAssignmentSpec,
     RolloutAssignmentStatus, images_hash,
 };
 
@@ -147,7 +147,7 @@ pub(crate) fn convert_to_rollback(spec: &mut RolloutAssignmentSpec, record: &Mem
         let hash = previous.snapshot.clone().unwrap_or_default();
         let health_check_exprs = std::mem::take(&mut manifests.health_check_exprs);
         let fields = manifests.fields.take();
-        *manifests = AssignedManifests { hash, health_check_exprs, fields, ..AssignedManifests::default() };
+        *manifests = AssignedManifests { hash, health_check_exprs, fields, ..AssignedManifests::default() }.into();
     }
 }
 
@@ -155,7 +155,7 @@ pub(crate) fn convert_to_rollback(spec: &mut RolloutAssignmentSpec, record: &Mem
 /// on the workload's status for the current generation.
 pub(crate) fn proves_rollback(
     record: &MemberRecord,
-    assignment: &RolloutAssignment,
+    assignment: &RolloutAssignmentSpec,
     report: &RolloutAssignmentStatus,
 ) -> bool {
     let Some(previous) = &record.previous else { return false };

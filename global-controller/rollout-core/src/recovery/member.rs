@@ -38,7 +38,7 @@ pub(crate) fn adopt_member(
     if missed_rollback(spec, record.phase, state) {
         return Some(adopt_as_rollback(record, spec, state, now));
     }
-    let is_from_accepted_run = accepted.is_some_and(|run| belongs_to_run(assignment, run));
+    let is_from_accepted_run = accepted.is_some_and(|run| belongs_to_run(&assignment.spec, run));
     let rolls_back =
         spec.intent == Intent::Rollback || (spec.intent == Intent::Apply && must_roll_back(assignment, state));
     if rolls_back && is_from_accepted_run {
@@ -89,7 +89,7 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
     }
     let run = state.run();
     if spec.intent == Intent::Rollback
-        && run.is_some_and(|run| belongs_to_run(assignment, run) && !run.is_rolled_back())
+        && run.is_some_and(|run| belongs_to_run(&assignment.spec, run) && !run.is_rolled_back())
     {
         record.failed_in = spec.rollout.run;
     }
@@ -105,7 +105,7 @@ fn recover_record(assignment: &RolloutAssignment, state: &RolloutState, now: Mil
 fn recover_phase(assignment: &RolloutAssignment, now: Millis) -> MemberPhase {
     match assignment.spec.intent {
         Intent::Observe => MemberPhase::Observing,
-        Intent::Apply if content_report(assignment).is_some_and(|report| proves_health(assignment, report)) => {
+        Intent::Apply if content_report(assignment).is_some_and(|report| proves_health(&assignment.spec, report)) => {
             MemberPhase::Healthy { since: now }
         }
         // The drift policy is set to `Report` only after a member has converged. The member therefore completed this
@@ -154,7 +154,7 @@ fn must_roll_back(assignment: &RolloutAssignment, state: &RolloutState) -> bool 
     let is_quarantined =
         state.header.quarantine.contains(&assignment.spec.revision) && !keeps_revision(assignment, state);
     let is_finished = state.run().is_some_and(|run| {
-        if belongs_to_run(assignment, run) { run.is_finished() } else { state.header.hold.is_none() }
+        if belongs_to_run(&assignment.spec, run) { run.is_finished() } else { state.header.hold.is_none() }
     });
     report.is_some_and(deadline_passed) || (is_quarantined && is_finished)
 }
@@ -181,7 +181,7 @@ fn missed_rollback(spec: &RolloutAssignmentSpec, phase: MemberPhase, state: &Rol
 /// Returns whether the assignment's run failed but lets healthy members keep the revision.
 fn keeps_revision(assignment: &RolloutAssignment, state: &RolloutState) -> bool {
     state.run().is_some_and(|run| {
-        belongs_to_run(assignment, run) && matches!(run.phase, RunPhase::Halted | RunPhase::Finishing)
+        belongs_to_run(&assignment.spec, run) && matches!(run.phase, RunPhase::Halted | RunPhase::Finishing)
     })
 }
 

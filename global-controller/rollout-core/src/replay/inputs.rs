@@ -1,15 +1,16 @@
 //! The diff between the inputs of two consecutive decisions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{Fence, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{Fence, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use serde::{Deserialize, Serialize};
 
 use super::MapDiff;
+use crate::planning::impact::concerns_member;
 use crate::{
-    Claim, Claims, Command, DesiredState, Inputs, Map, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts,
-    RetainedState, RolloutState, Sample, SampleKey, Samples, Target, select_members,
+    Claims, Command, Inputs, Map, MemberClaims, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts,
+    RetainedState, RolloutState, Sample, SampleKey, Samples,
 };
 
 /// The changes to the inputs since the previous decision, excluding those caused by its commit.
@@ -25,16 +26,16 @@ pub struct InputsDiff {
     pub members: MapDiff<MemberInfo>,
     /// The assignments that differ from what was decided.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
-    pub assignments: MapDiff<RolloutAssignment>,
+    pub assignments: MapDiff<RolloutAssignmentSpec>,
     /// The reports that changed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
     pub reports: MapDiff<RolloutAssignmentStatus>,
     /// The members whose claims changed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
-    pub held: MapDiff<BTreeMap<Target, Claim>>,
+    pub held: MapDiff<MemberClaims>,
     /// The members whose reservations by older rollouts changed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
-    pub reserved: MapDiff<BTreeMap<Target, Claim>>,
+    pub reserved: MapDiff<MemberClaims>,
     /// The deleted rollouts whose retained previous states changed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
     pub retained: MapDiff<Map<RetainedState>>,
@@ -54,43 +55,24 @@ impl Inputs {
     /// nor has records of.
     #[must_use]
     pub fn relevant_to(&self, state: &RolloutState) -> Self {
-        let names = self.relevant_members(state);
-        let members = names.into_iter().filter_map(|name| self.members.get_key_value(name));
-        Self { members: members.map(|(name, info)| (name.clone(), info.clone())).collect(), ..self.clone() }
-    }
-
-    /// Returns the members that a decision may read, ordered by name.
-    fn relevant_members<'a>(&'a self, state: &'a RolloutState) -> BTreeSet<&'a str> {
-        let uploaded = self.recovery.iter().flat_map(|recovery| recovery.assignments.keys());
-        let recorded =
-            state.planned_members().iter().chain(state.members.keys()).chain(self.assignments.keys()).chain(uploaded);
-        let mut relevant: BTreeSet<&str> = recorded.map(String::as_str).collect();
-        match &self.desired {
-            DesiredState::Present { rollout } => {
-                let selected = select_members(rollout, &self.members).members;
-                let known_members = selected.iter().filter_map(|name| self.members.get_key_value(name));
-                relevant.extend(known_members.map(|(name, _)| name.as_str()));
-            }
-            DesiredState::Invalid { problems, .. } => {
-                let is_affected =
-                    |name: &str, info: &MemberInfo| problems.iter().any(|problem| problem.affects(name, info));
-                let known_members = self.members.iter().filter(|(name, info)| is_affected(name, info));
-                relevant.extend(known_members.map(|(name, _)| name.as_str()));
-            }
-            DesiredState::Deleted { .. } => {}
-        }
-        relevant
+        let planned = std::cell::LazyCell::new(|| state.planned_members().iter().collect::<BTreeSet<_>>());
+        let members = self.members.filtered(|name, info| {
+            state.members.contains_key(name)
+                || concerns_member(state, &self.desired, name, info)
+                || self.assignments.contains_key(name)
+                || self.recovery.as_ref().is_some_and(|recovery| recovery.assignments.contains_key(name))
+                || planned.contains(name)
+        });
+        Self { members, ..self.clone() }
     }
 
     /// Applies the input changes that result from committing `commands`. New assignments get `fence` as their
     /// assignment fence.
-    pub fn apply_commands(&mut self, rollout: &str, commands: &[Command], fence: Fence) {
+    pub fn apply_commands(&mut self, commands: &[Command], fence: Fence) {
         for command in commands {
             match command {
                 Command::Assign { member, spec } => {
-                    let mut assignment = RolloutAssignment::new(rollout, (**spec).clone());
-                    assignment.spec.fence = fence;
-                    self.assignments.insert(member.clone(), assignment);
+                    self.assignments.insert(member.clone(), RolloutAssignmentSpec { fence, ..(**spec).clone() });
                 }
                 Command::Forget { member } => {
                     self.assignments.remove(member);
@@ -180,6 +162,10 @@ impl Inputs {
     /// Returns the number of map entries, which is roughly proportional to the size of the inputs.
     pub fn entry_count(&self) -> usize {
         let uploaded = self.recovery.as_ref().map_or(0, |recovery| recovery.assignments.len());
-        self.assignments.len() + self.reports.len() + self.claims.held.len() + self.samples.len() + uploaded
+        self.assignments.len()
+            + self.reports.len()
+            + self.claims.held.len() * self.claims.held.values().next().map_or(0, |claims| claims.len())
+            + self.samples.len()
+            + uploaded
     }
 }

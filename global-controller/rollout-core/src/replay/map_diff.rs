@@ -29,17 +29,12 @@ impl<V: Clone + PartialEq, K: Clone + Ord> MapDiff<V, K> {
     /// Returns the diff that turns `before` into `after`.
     pub fn between(before: &Map<V, K>, after: &Map<V, K>) -> Self {
         let mut diff = Self::default();
-        let mut old = before.iter().peekable();
-        for (name, value) in after.iter() {
-            while let Some((removed, _)) = old.next_if(|(existing, _)| *existing < name) {
-                diff.removed.insert(removed.clone());
-            }
-            let existing = old.next_if(|(existing, _)| *existing == name);
-            if existing.is_none_or(|(_, existing)| existing != value) {
-                diff.set.insert(name.clone(), value.clone());
+        for (key, _, value) in after.changes_since(before) {
+            match value {
+                Some(value) => drop(diff.set.insert(key.clone(), value.clone())),
+                None => drop(diff.removed.insert(key.clone())),
             }
         }
-        diff.removed.extend(old.map(|(removed, _)| removed.clone()));
         diff
     }
 

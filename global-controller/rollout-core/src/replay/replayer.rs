@@ -48,7 +48,7 @@ impl Replayer {
             }
             (RecordedInputs::Difference { .. }, None) => return ReplayOutcome::MissingBase,
             (RecordedInputs::Difference { inputs: diff }, Some(PreviousDecision { state, mut inputs, commands })) => {
-                inputs.apply_commands(&state.header.name, &commands, diff.fence);
+                inputs.apply_commands(&commands, diff.fence);
                 inputs.apply_diff(diff);
                 (state, inputs, Vec::new())
             }

@@ -247,7 +247,8 @@ fn partial_message(view: &StatusView<'_>, name: &str) -> String {
 fn rolled_back_message(view: &StatusView<'_>, name: &str) -> String {
     let images =
         view.state().members.get(name).and_then(|record| record.previous.as_ref()).map(|previous| &previous.images);
-    let images: Vec<String> = images.into_iter().flatten().map(|(name, image)| format!("{name}={image}")).collect();
+    let images: Vec<String> =
+        images.into_iter().flat_map(|images| images.iter()).map(|(name, image)| format!("{name}={image}")).collect();
     let suffix = if images.is_empty() { String::new() } else { format!(": {}", format::list(&images)) };
     format!("Rolled back to the previous state{suffix}")
 }

@@ -20,6 +20,8 @@ pub(crate) struct RolloutView<'a> {
     catch_up: OnceCell<Option<Tally>>,
     rollback_progress: OnceCell<RollbackProgress>,
     is_for_decision: bool,
+    /// Whether the plan is known to have exactly the selected members, with all their claims.
+    pub is_plan_current: bool,
 }
 
 /// Member tallies that can be reused while they are valid.
@@ -40,6 +42,7 @@ impl<'a> RolloutView<'a> {
             catch_up: OnceCell::new(),
             rollback_progress: OnceCell::new(),
             is_for_decision: false,
+            is_plan_current: false,
         }
     }
 
@@ -56,6 +59,7 @@ impl<'a> RolloutView<'a> {
             catch_up: to_cell(catch_up),
             rollback_progress,
             is_for_decision: true,
+            is_plan_current: false,
         }
     }
 
@@ -88,6 +92,13 @@ impl<'a> RolloutView<'a> {
     /// Returns the number of members of the latest run in a category.
     pub fn count(&self, category: MemberCategory) -> usize {
         self.tally(CampaignKind::Latest).map_or(0, |tally| tally.count(category))
+    }
+
+    /// Returns the members in the latest run's started waves that have neither reached the revision nor failed.
+    pub fn pending_members(&self) -> Vec<&str> {
+        let candidates =
+            self.tally(CampaignKind::Latest).into_iter().flat_map(|tally| tally.groups.not_in(MemberCategory::Healthy));
+        candidates.map(String::as_str).filter(|name| self.state.phase_of(name).is_pending()).collect()
     }
 
     /// Lists `total` members that are progressing normally. In a decision, returns only their count.

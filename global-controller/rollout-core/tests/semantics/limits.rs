@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crds::ReportOutcome;
-use rollout_core::MAX_MEMBERS_PER_DECISION;
+use rollout_core::MIN_BATCH_SIZE;
 
 use crate::simulation::{Simulation, Spec};
 
@@ -45,8 +45,8 @@ fn decision_changes_at_most_30_members_and_sets_more() {
 
 #[test]
 fn exactly_30_members_fit_in_one_decision() {
-    let mut sim = fleet(MAX_MEMBERS_PER_DECISION);
-    assert_eq!(batches(&mut sim), [MAX_MEMBERS_PER_DECISION]);
+    let mut sim = fleet(MIN_BATCH_SIZE);
+    assert_eq!(batches(&mut sim), [MIN_BATCH_SIZE]);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn nothing_is_concluded_while_work_remains() {
     assert_eq!(sim.state.header.settled_run, 2);
     sim.send_reports(&sim.member_names(), ReportOutcome::Progressing);
     let first = sim.propose();
-    assert!(first.has_more && first.changed_members.len() == MAX_MEMBERS_PER_DECISION);
+    assert!(first.has_more && first.changed_members.len() == MIN_BATCH_SIZE);
     assert_eq!(batches(&mut sim), [30, 10]);
 }
 

@@ -1,7 +1,7 @@
 //! Rules 24, 35 and 36: members that join, leave and rejoin.
 
 use crds::ReportOutcome;
-use rollout_core::{MAX_MEMBERS_PER_DECISION, MemberPhase};
+use rollout_core::{MIN_BATCH_SIZE, MemberPhase};
 
 use crate::simulation::{Simulation, Spec};
 
@@ -142,7 +142,7 @@ fn rule_36_rejoining_member_waits_for_the_next_wave_and_keeps_its_previous_state
 
 #[test]
 fn rule_36_members_rejoining_during_a_batched_withdrawal_are_withdrawn_first() {
-    let count = 2 * MAX_MEMBERS_PER_DECISION + 6;
+    let count = 2 * MIN_BATCH_SIZE + 6;
     let spec =
         Spec::selecting("[{setWeight: 90, pause: 60}]").with(|spec| spec.max_concurrency = Some("'100%'".to_owned()));
     let mut sim = Simulation::with_fleet(count, spec);
@@ -152,7 +152,7 @@ fn rule_36_members_rejoining_during_a_batched_withdrawal_are_withdrawn_first() {
     for member in &deselected {
         sim.add_member(member, "test");
     }
-    assert_eq!(sim.decide_commands().len(), MAX_MEMBERS_PER_DECISION);
+    assert_eq!(sim.decide_commands().len(), MIN_BATCH_SIZE);
     for member in &deselected {
         sim.add_member(member, "prod");
     }

@@ -17,7 +17,7 @@ fn record_two_decisions(sim: &mut Simulation) -> (RecordedInputs, InputsDiff, St
     let fence = sim.assignments.values().map(|assignment| assignment.spec.fence).max().unwrap_or_default();
     sim.send_report("a", ReportOutcome::Observed);
     let mut predicted = inputs;
-    predicted.apply_commands("checkout", &first.commands, fence);
+    predicted.apply_commands(&first.commands, fence);
     let diff = predicted.diff_to(&sim.inputs(), fence);
     let second = sim.propose();
     (base, diff, digest(&sim.state, &second))

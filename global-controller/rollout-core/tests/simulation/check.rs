@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crds::{Intent, RolloutAssignmentSpec};
 use rollout_core::{
     AlertKind, AlertRule, Campaign, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
-    MAX_MEMBERS_PER_DECISION, MemberPhase, Millis, RolloutState, Run, RunPhase, SampleKey, Summary, decide,
-    is_recovering, lint, lint_approvals, lint_assignments, summarize, waiting_on,
+    MIN_BATCH_SIZE, MemberPhase, Millis, RolloutState, Run, RunPhase, SampleKey, Summary, decide, is_recovering, lint,
+    lint_approvals, lint_assignments, summarize, waiting_on,
 };
 
 use super::{Simulation, claims};
@@ -61,13 +61,7 @@ impl Simulation {
         assigned.dedup();
         assert_eq!(assigned.len(), assignments, "a member has two assignments in one decision");
         let affected: BTreeSet<&String> = assigned.into_iter().chain(&decision.changed_members).collect();
-        assert!(affected.len() <= MAX_MEMBERS_PER_DECISION, "{} members in one transaction", affected.len());
-        let claims = decision.commands.iter().filter(|command| claims::is_claim_command(command)).count();
-        assert!(
-            3 * affected.len() + 2 * claims <= 90,
-            "{} members and {claims} claims in one transaction",
-            affected.len()
-        );
+        assert!(affected.len() <= MIN_BATCH_SIZE, "{} members in one transaction", affected.len());
         let is_behind = decision.state.header.highest_settled_run() < self.state.header.highest_settled_run();
         assert!(
             !is_behind || is_recovering(&self.state, &self.inputs()),

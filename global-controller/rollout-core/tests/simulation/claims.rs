@@ -27,7 +27,7 @@ pub fn retain(table: &mut ClaimTable, predicate: impl Fn(&Claim) -> bool) {
     let retained = table.iter().map(|(member, claims)| {
         let retained =
             claims.iter().filter(|(_, claim)| predicate(claim)).map(|(target, claim)| (target.clone(), claim.clone()));
-        (member.clone(), retained.collect::<std::collections::BTreeMap<_, _>>())
+        (member.clone(), retained.collect::<rollout_core::MemberClaims>())
     });
     *table = retained.filter(|(_, claims)| !claims.is_empty()).collect();
 }

@@ -5,7 +5,7 @@
 
 use crds::Fence;
 use rollout_core::replay::{RecordedInputs, ReplayOutcome, Replayer, differences, digest};
-use rollout_core::{Decider, Decision, InputChanges, Inputs, RolloutState, decide};
+use rollout_core::{Decider, Decision, Impact, Inputs, RolloutState, decide, is_recovering, member_impact, summarize};
 
 use super::Simulation;
 
@@ -34,23 +34,43 @@ impl Simulation {
     /// Checks that the incremental decider reaches the same decision, even one that changes nothing.
     pub fn check_decider(&mut self, decision: &Decision) {
         let inputs = self.inputs();
-        let (mut decider, changes) = match self.replays.decider.take() {
+        let mut decider = match self.replays.decider.take() {
             Some((decider, before, last_state)) if last_state == self.state => {
-                (decider, input_changes(&before, &inputs))
+                self.check_impact(&before, &inputs);
+                decider
             }
-            _ => (Decider::default(), InputChanges::All),
+            _ => Decider::default(),
         };
-        let incremental = decider.decide(&self.state, &inputs, changes.clone());
+        let incremental = decider.decide(&self.state, &inputs);
         if incremental != *decision {
             // A test may commit a decision that was made on an earlier snapshot.
             let full = decide(&self.state, &inputs);
             assert!(
                 incremental == full,
-                "the incremental decision on {changes:?} differs: {:#?}",
+                "the incremental decision differs: {:#?}",
                 differences(&json(&full), &json(&incremental))
             );
         }
         self.replays.decider = Some((decider, inputs, incremental.state));
+    }
+
+    /// Checks that undoing the member changes that have no impact changes neither the decision nor the status.
+    fn check_impact(&self, before: &Inputs, inputs: &Inputs) {
+        let mut undone = inputs.clone();
+        for (name, old, new) in inputs.members.changes_since(&before.members) {
+            if member_impact(&self.state, &inputs.desired, name, old, new) == Impact::None {
+                undone.members.remove(name);
+                undone.members.extend(old.map(|old| (name.clone(), old.clone())));
+            }
+        }
+        if undone.members != inputs.members && !is_recovering(&self.state, inputs) {
+            assert_eq!(decide(&self.state, &undone), decide(&self.state, inputs), "an ignored change has an impact");
+            assert_eq!(
+                summarize(&self.state, &undone),
+                summarize(&self.state, inputs),
+                "an ignored change has an impact"
+            );
+        }
     }
 
     /// Returns true if the next decision on new reports would be incremental.
@@ -108,7 +128,7 @@ impl Simulation {
             RecordedInputs::NotReplayable { reason } => panic!("{reason:?}"),
         };
         self.replays.last_state = Some(decision.state.clone());
-        inputs.apply_commands(&decision.state.header.name, &decision.commands, fence);
+        inputs.apply_commands(&decision.commands, fence);
         self.replays.before = Some(PreviousRecord { inputs, fence, since_base });
     }
 }
@@ -116,13 +136,4 @@ impl Simulation {
 fn json(decision: &Decision) -> serde_json::Value {
     let Decision { state, commands, changed_members, has_more: more, wake_at } = decision;
     serde_json::json!({"state": state, "commands": commands, "changed": changed_members, "more": more, "wake": wake_at})
-}
-
-/// The news as the driver finds it: `before` are the inputs of the decision before, without what it has committed.
-fn input_changes(before: &Inputs, now: &Inputs) -> InputChanges {
-    if !now.has_only_report_changes(before) || before.reports.keys().any(|name| !now.reports.contains_key(name)) {
-        return InputChanges::All;
-    }
-    let new = now.reports.iter().filter(|(name, report)| before.reports.get(*name) != Some(report));
-    InputChanges::Reports(new.map(|(name, _)| name.clone()).collect())
 }

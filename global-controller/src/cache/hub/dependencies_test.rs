@@ -19,7 +19,7 @@ fn rollout(name: &str, generation: i64, depends_on: &[&str]) -> HubRollout {
 
 /// Returns the dependents that `change` notifies.
 fn notified_by(caches: &Caches, change: impl FnOnce()) -> Vec<String> {
-    let mut subscription = caches.bus.subscribe();
+    let mut subscription = caches.bus.subscribe(|_| true);
     change();
     caches.hub.read().dependents(&subscription.take_dirty().dependencies)
 }

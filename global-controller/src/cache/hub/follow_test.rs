@@ -109,7 +109,7 @@ async fn rule_40_error_is_not_contact_and_recovery_resyncs_once() {
         hub.members_contact.last_seen = Some(Instant::now() - crate::cache::hub::STALE_AFTER);
         Vec::new()
     });
-    let mut changes = caches.bus.subscribe();
+    let mut changes = caches.bus.subscribe(|_| true);
     changes.take_dirty();
     for (response, is_fresh, resyncs) in
         [(error_status(403), false, false), (bookmark("9"), true, true), (bookmark("9"), true, false)]

@@ -44,7 +44,7 @@ impl SharedHub {
 
     /// Subscribes to change notifications.
     pub fn subscribe(&self) -> Subscription {
-        self.bus.subscribe()
+        self.bus.subscribe(Notification::affects_rollouts)
     }
 
     /// Returns the member whose agent receives the assignment: the member itself, or the hub.

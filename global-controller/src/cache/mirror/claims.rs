@@ -2,67 +2,87 @@
 //! one object in one member.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use rollout_core::{Claim, ClaimTable, Target};
+use parking_lot::Mutex;
+use rollout_core::{Claim, ClaimTable, MemberClaims, Target};
 
-use super::{remove_nested, set_shared};
+use super::interner::Interner;
+use crate::common::records::ClaimsRecord;
 
 /// All claims in the store.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ClaimIndex {
-    /// Claims by holder UID.
-    by_holder: BTreeMap<String, ClaimTable>,
-    /// The store revision of each claim, by object, holder UID and member.
-    by_target: BTreeMap<Target, BTreeMap<String, BTreeMap<String, u64>>>,
+    /// The store revision of the last change to any claim.
+    pub version: Option<u64>,
+    /// The claims and all their objects, by holder UID.
+    by_holder: BTreeMap<String, (ClaimTable, BTreeSet<Target>)>,
+    /// The UIDs of each object's holders, in any member.
+    by_target: BTreeMap<Target, BTreeSet<String>>,
     /// The keys of `by_target` that are [patterns](Target::is_pattern).
     patterns: BTreeSet<Target>,
+    /// The results of [`Self::table`] since the last change, by holder UID.
+    tables: Arc<Mutex<BTreeMap<String, CachedTable>>>,
+}
+
+/// A table and the targets that it was built for.
+type CachedTable = (Vec<Target>, ClaimTable);
+
+impl PartialEq for ClaimIndex {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.by_holder, &self.by_target, &self.patterns) == (&other.by_holder, &other.by_target, &other.patterns)
+    }
 }
 
 impl ClaimIndex {
-    /// Sets or removes one claim.
-    pub fn set(&mut self, member: &str, target: &Target, claim: Option<Claim>, revision: u64) {
-        self.remove(member, target);
-        if let Some(claim) = claim {
-            let members = self.by_target.entry(target.clone()).or_default().entry(claim.uid.clone()).or_default();
-            members.insert(member.to_owned(), revision);
-            self.patterns.extend(target.is_pattern().then(|| target.clone()));
-            add_claim(self.by_holder.entry(claim.uid.clone()).or_default(), member, target, claim);
+    /// Replaces the claims of one rollout. Returns the objects that it claimed before or claims now.
+    pub fn set(&mut self, uid: &str, record: Option<&ClaimsRecord>) -> BTreeSet<Target> {
+        self.tables = Arc::default();
+        let (_, mut affected) = self.by_holder.remove(uid).unwrap_or_default();
+        for target in &affected {
+            if self.by_target.get_mut(target).is_some_and(|holders| holders.remove(uid) && holders.is_empty()) {
+                self.by_target.remove(target);
+                self.patterns.remove(target);
+            }
         }
+        if let Some(record) = record {
+            let targets: BTreeSet<Target> = record.groups.iter().flat_map(|(targets, _)| targets).cloned().collect();
+            for target in &targets {
+                self.by_target.entry(target.clone()).or_default().insert(uid.to_owned());
+                self.patterns.extend(target.is_pattern().then(|| target.clone()));
+            }
+            affected.extend(targets.clone());
+            self.by_holder.insert(uid.to_owned(), (record.to_table(), targets));
+        }
+        affected
     }
 
-    fn remove(&mut self, member: &str, target: &Target) {
-        let Some(holders) = self.by_target.get_mut(target) else { return };
-        let Some(uid) = holder(holders, member).map(|(uid, _)| uid.clone()) else { return };
-        remove_nested(holders, &uid, member);
-        if holders.is_empty() {
-            self.by_target.remove(target);
-            self.patterns.remove(target);
-        }
-        let Some(held) = self.by_holder.get_mut(&uid) else { return };
-        let mut remaining = held.get(member).cloned().unwrap_or_default();
-        remaining.remove(target);
-        set_shared(held, member, Some(remaining).filter(|remaining| !remaining.is_empty()));
-        if held.is_empty() {
-            self.by_holder.remove(&uid);
-        }
-    }
-
-    /// Returns the store revision of a claim.
-    pub fn revision(&self, member: &str, target: &Target) -> Option<u64> {
-        holder(self.by_target.get(target)?, member).map(|(_, revision)| revision)
+    /// Returns the claims of one rollout.
+    pub fn held_by(&self, uid: &str) -> ClaimTable {
+        self.by_holder.get(uid).map(|(held, _)| held.clone()).unwrap_or_default()
     }
 
     /// Returns all claims of the holder `uid`, plus the claims of other rollouts on `targets`. `hub` is the member that
     /// represents the hub.
     ///
     /// One object on the hub can be claimed under several keys, such as `app-{{cluster}}` in member `a` and `app-a` in
-    /// the hub. Such a claim is returned under the caller's key. No commit precondition covers the other keys, which is
-    /// safe because the reconciler waits for each commit to reach the mirror before it decides again.
+    /// the hub. Such a claim is returned under the caller's key.
     pub fn table(&self, uid: &str, targets: &[Target], hub: &str) -> ClaimTable {
-        let mut table = self.by_holder.get(uid).cloned().unwrap_or_default();
+        if let Some((_, table)) = self.tables.lock().get(uid).filter(|(cached_for, _)| cached_for == targets) {
+            return table.clone();
+        }
+        let table = self.build_table(uid, targets, hub);
+        if self.by_holder.contains_key(uid) {
+            self.tables.lock().insert(uid.to_owned(), (targets.to_vec(), table.clone()));
+        }
+        table
+    }
+
+    fn build_table(&self, uid: &str, targets: &[Target], hub: &str) -> ClaimTable {
+        let mut others: BTreeMap<String, Vec<(&Target, &Claim)>> = BTreeMap::new();
         for target in targets {
             for (member, claim) in self.claims_of_others(uid, target) {
-                add_claim(&mut table, member, target, claim.clone());
+                others.entry(member.to_owned()).or_default().push((target, claim));
             }
             // Targets are sorted by kind and namespace, and only those that share both can overlap.
             let first = Target { name: String::new(), ..target.clone() };
@@ -75,36 +95,30 @@ impl ClaimIndex {
             for alias in candidates.into_iter().filter(|alias| *alias != target && alias.may_overlap(target)) {
                 for (alias_member, claim) in self.claims_of_others(uid, alias) {
                     let Some(name) = alias.name_on_hub(alias_member, hub) else { continue };
-                    if let Some(member) = target.member_for(&name, hub)
-                        && self.revision(member, target).is_none()
-                    {
-                        add_claim(&mut table, member, target, claim.clone());
+                    if let Some(member) = target.member_for(&name, hub) {
+                        others.entry(member.to_owned()).or_default().push((target, claim));
                     }
                 }
             }
+        }
+        let (mut table, mut distinct) = (self.held_by(uid), Interner::default());
+        for (member, found) in others {
+            let mut claims: MemberClaims = table.get(&member).cloned().unwrap_or_default();
+            for (target, claim) in found {
+                claims.entry(target.clone()).or_insert_with(|| claim.clone());
+            }
+            distinct.intern(Some(&mut claims));
+            table.insert(member, claims);
         }
         table
     }
 
     /// Returns the claims on `target` that `uid` does not hold, with their members.
     fn claims_of_others<'a>(&'a self, uid: &'a str, target: &'a Target) -> impl Iterator<Item = (&'a str, &'a Claim)> {
-        let others = self.by_target.get(target).into_iter().flatten().filter(move |(holder, _)| *holder != uid);
-        others.flat_map(move |(holder, members)| {
-            let held = self.by_holder.get(holder);
-            members.keys().filter_map(move |member| Some((member.as_str(), held?.get(member)?.get(target)?)))
-        })
+        let holders = self.by_target.get(target).into_iter().flatten().filter(move |holder| *holder != uid);
+        let held = holders.filter_map(|holder| self.by_holder.get(holder)).flat_map(|(held, _)| held.iter());
+        held.filter_map(move |(member, claims)| Some((member.as_str(), claims.get(target)?)))
     }
-}
-
-/// Returns the holder UID and the store revision of the claim in a member.
-fn holder<'a>(holders: &'a BTreeMap<String, BTreeMap<String, u64>>, member: &str) -> Option<(&'a String, u64)> {
-    holders.iter().find_map(|(uid, members)| Some((uid, *members.get(member)?)))
-}
-
-fn add_claim(table: &mut ClaimTable, member: &str, target: &Target, claim: Claim) {
-    let mut claims = table.get(member).cloned().unwrap_or_default();
-    claims.insert(target.clone(), claim);
-    table.insert(member.to_owned(), claims);
 }
 
 #[cfg(test)]
@@ -119,13 +133,19 @@ mod tests {
         Claim { uid: uid.to_owned(), rollout: format!("{uid}-name"), created_at: 7 }
     }
 
+    fn take(index: &mut ClaimIndex, uid: &str, member: &str, target: &Target) {
+        let command =
+            rollout_core::Command::Claim { member: member.to_owned(), target: target.clone(), claim: claim(uid) };
+        index.set(uid, ClaimsRecord::after(&index.held_by(uid), &[command]).as_ref());
+    }
+
     #[test]
     fn table_has_own_claims_and_other_claims_on_targets() {
         let mut index = ClaimIndex::default();
-        index.set("m1", &target("checkout"), Some(claim("a")), 3);
-        index.set("m2", &target("checkout"), Some(claim("b")), 4);
-        index.set("m2", &target("ledger"), Some(claim("a")), 5);
-        index.set("m3", &target("ledger"), Some(claim("b")), 6);
+        take(&mut index, "a", "m1", &target("checkout"));
+        take(&mut index, "b", "m2", &target("checkout"));
+        take(&mut index, "a", "m2", &target("ledger"));
+        take(&mut index, "b", "m3", &target("ledger"));
         let visible = index.table("a", &[target("checkout")], "hub");
         let visible: Vec<_> = visible
             .iter()
@@ -134,7 +154,8 @@ mod tests {
             })
             .collect();
         assert_eq!(visible, [("m1", "checkout", "a"), ("m2", "checkout", "b"), ("m2", "ledger", "a")]);
-        assert_eq!(index.revision("m2", &target("checkout")), Some(4));
+        index.set("b", None);
+        assert_eq!(index.table("a", &[target("checkout")], "hub"), index.held_by("a"));
     }
 
     #[test]
@@ -148,7 +169,7 @@ mod tests {
         ];
         for (held_member, held_name) in keys {
             let mut index = ClaimIndex::default();
-            index.set(held_member, &target(held_name), Some(claim("holder")), 3);
+            take(&mut index, "holder", held_member, &target(held_name));
             for (member, name) in keys {
                 let table = index.table("other", &[target(name)], "hub");
                 assert_eq!(table.keys().collect::<Vec<_>>(), [member], "{held_name} and {name}");
@@ -156,22 +177,26 @@ mod tests {
             }
             let elsewhere = Target { namespace: "pay".to_owned(), ..target("app-{{cluster}}") };
             assert!(index.table("other", &[target("app-a-b"), target("db-{{cluster}}"), elsewhere], "hub").is_empty());
-            index.set(held_member, &target(held_name), None, 4);
+            index.set("holder", None);
             assert_eq!(index, ClaimIndex::default());
         }
         let mut index = ClaimIndex::default();
-        index.set("a", &target("app-a"), Some(claim("holder")), 3);
+        take(&mut index, "holder", "a", &target("app-a"));
         assert!(index.table("other", &[target("app-{{cluster}}")], "hub").is_empty(), "the object is not on the hub");
     }
 
     #[test]
-    fn released_or_replaced_claim_leaves_no_entries() {
+    fn record_lists_each_object_and_member_once() {
         let mut index = ClaimIndex::default();
-        index.set("m1", &target("checkout"), Some(claim("a")), 3);
-        index.set("m1", &target("checkout"), Some(claim("b")), 4);
-        assert!(index.table("a", &[], "hub").is_empty());
-        assert_eq!(index.revision("m1", &target("checkout")), Some(4));
-        index.set("m1", &target("checkout"), None, 5);
-        assert_eq!(index, ClaimIndex::default());
+        for member in ["m1", "m2", "m3"] {
+            for name in ["checkout", "ledger"] {
+                take(&mut index, "a", member, &target(name));
+            }
+        }
+        let record = ClaimsRecord::after(&index.held_by("a"), &[]).unwrap();
+        assert_eq!(
+            record.groups.iter().map(|(targets, members)| (targets.len(), members.len())).collect::<Vec<_>>(),
+            [(2, 3)]
+        );
     }
 }

@@ -43,7 +43,9 @@ impl SharedMirror {
     /// Applies all changes of one revision atomically.
     pub fn apply(&self, changes: &[KeyChange], revision: u64) {
         self.update(|mirror| {
-            let notifications: Vec<_> = changes.iter().flat_map(|change| mirror.apply(change, revision)).collect();
+            let mut notifications: Vec<_> = changes.iter().flat_map(|change| mirror.apply(change, revision)).collect();
+            notifications.sort_unstable();
+            notifications.dedup();
             mirror.revision = revision;
             for notification in &notifications {
                 if let Notification::Assignment { member, rollout } = notification
@@ -70,12 +72,13 @@ impl SharedMirror {
 
     fn update(&self, change: impl FnOnce(&mut Mirror) -> Vec<Notification>) {
         let mut mirror = self.mirror.write();
-        for notification in change(&mut mirror) {
-            self.streams.wake_affected(&notification);
-            self.bus.send(notification);
-        }
+        let notifications = change(&mut mirror);
+        self.bus.send_all(&notifications);
         let (revision, recovery) = (mirror.revision, mirror.recovery);
         drop(mirror);
+        for notification in &notifications {
+            self.streams.wake_affected(notification);
+        }
         self.streams.request_uploads(recovery.map_or(0, |recovery| recovery.epoch));
         self.revision.send_replace(revision);
     }

@@ -21,7 +21,7 @@ async fn rule_46_reload_applies_sources_and_origins_despite_restart_only_changes
 prometheus: {sources: [{name: central, address: 'http://127.0.0.1:1'}]}
 gates: {allowedPrometheusOrigins: ['http://127.0.0.1:2']}";
     let (without_sources, with_sources) = (config("/data", ""), config("/elsewhere", sources_yaml));
-    let mut changes = replica.caches.bus.subscribe();
+    let mut changes = replica.caches.bus.subscribe(|_| true);
     changes.take_dirty();
     for (before, after, rejected) in [(&without_sources, &with_sources, false), (&with_sources, &without_sources, true)]
     {

@@ -53,7 +53,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         (_, Some(key)) => {
             let contents = source.contents().await?;
             let found = contents.get(&key).with_context(|| format!("key '{key}' not found"))?;
-            output::write_stdout(&found.value)
+            output::write_stdout(&crate::common::records::to_json(&found.value))
         }
         (Some(prefix), None) => list_keys(&source.contents().await?, &prefix, output),
     }

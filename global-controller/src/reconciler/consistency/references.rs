@@ -8,17 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, Fence, Intent, Report, Revision, RolloutAssignment, RolloutAssignmentSpec};
-use rollout_core::{Claim, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target};
+use rollout_core::{
+    Claim, ClaimTable, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target,
+};
 use serde::de::DeserializeOwned;
 use store::KeyValue;
 
 use super::Violation;
 use crate::common::keys::{self, Key};
 use crate::common::records::{
-    AheadRecord, EnrollmentRecord, HeaderRecord, HubRecord, PlanRecord, ReachabilityRecord, RecoveryRecord,
-    RewindEvidence,
+    AheadRecord, ClaimsRecord, EnrollmentRecord, HeaderRecord, HubRecord, PlanRecord, ReachabilityRecord,
+    RecoveryRecord, RewindEvidence, to_json,
 };
-use crate::reconciler::{ARCHIVE_BATCH_SIZE, RETAINED_DECISIONS};
+use crate::reconciler::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 
 /// An index of the store, reduced to the fields that the checks need.
 #[derive(Debug, Default)]
@@ -42,7 +44,8 @@ pub(super) struct StoreIndex {
     assignments: BTreeMap<(String, String), AssignmentFacts>,
     /// The fence of each report, by (member, rollout name).
     reports: BTreeMap<(String, String), Fence>,
-    claims: BTreeMap<(String, Target), Claim>,
+    /// The claims, by the UID in their key.
+    claims: BTreeMap<String, (Claim, ClaimTable)>,
     /// UIDs of rollouts that have samples.
     uids_with_samples: BTreeSet<String>,
     /// The decision numbers of each rollout, by UID.
@@ -131,7 +134,10 @@ impl StoreIndex {
             Key::Reachability { .. } => {
                 decode::<ReachabilityRecord>(value)?;
             }
-            Key::Claim { member, target } => drop(self.claims.insert((member.to_owned(), target), decode(value)?)),
+            Key::Claims { uid } => {
+                let record: ClaimsRecord = decode(value)?;
+                self.claims.insert(uid.to_owned(), (record.holder.clone(), record.to_table()));
+            }
             Key::Sample { uid, .. } => {
                 decode::<Sample>(value)?;
                 self.uids_with_samples.insert(uid.to_owned());
@@ -142,8 +148,8 @@ impl StoreIndex {
                 decode::<DecisionRecord>(value)?;
                 self.decisions.entry(uid.to_owned()).or_default().insert(number);
             }
-            // No record refers to the journal.
-            Key::Journal => {}
+            // No record refers to these.
+            Key::ClaimsVersion | Key::Journal => {}
         }
         Ok(())
     }
@@ -234,7 +240,12 @@ impl StoreIndex {
             });
             let needs_claim = matches!(intent, Intent::Observe | Intent::Apply);
             if let Some(target) = target.as_ref().filter(|_| needs_claim) {
-                let claim = self.claims.get(&(member.clone(), target.clone()));
+                let claim = self
+                    .claims
+                    .get(uid)
+                    .into_iter()
+                    .chain(self.claims.values())
+                    .find_map(|(_, held)| held.get(member)?.get(target));
                 check(claim.is_some_and(|claim| claim.uid == *uid), &|| {
                     let holder = claim.map_or("no rollout", |claim| claim.rollout.as_str());
                     format!("intent is {} but the claim on {target} is held by {holder}", intent.as_str())
@@ -267,12 +278,28 @@ impl StoreIndex {
     }
 
     fn check_claims(&self, violations: &mut Vec<Violation>) {
-        for ((member, target), claim) in &self.claims {
+        let mut holders: BTreeMap<&Target, Vec<(&Claim, &ClaimTable)>> = BTreeMap::new();
+        for (key_uid, (claim, held)) in &self.claims {
+            for target in held.values().flat_map(|claims| claims.keys()).collect::<BTreeSet<_>>() {
+                let holds = |table: &ClaimTable, member: &str| {
+                    table.get(member).is_some_and(|claims| claims.contains_key(target))
+                };
+                let others = holders.entry(target).or_default();
+                violations.extend(others.iter().filter_map(|(other, table)| {
+                    let member = held.keys().find(|member| holds(held, member) && holds(table, member))?;
+                    Some(Violation::new(
+                        keys::claims(key_uid),
+                        format!("rollout '{}' also holds {target} on cluster '{member}'", other.rollout),
+                    ))
+                }));
+                others.push((claim, held));
+            }
+
             let holder = self.headers.get(&claim.uid);
             if holder.is_none_or(|header| header.name != claim.rollout) {
                 let (name, uid) = (&claim.rollout, &claim.uid);
                 let message = format!("orphaned: rollout '{name}' with UID {uid} not found");
-                violations.push(Violation::new(keys::claim(member, target), message));
+                violations.push(Violation::new(keys::claims(key_uid), message));
             }
         }
     }
@@ -292,7 +319,7 @@ impl StoreIndex {
             }
             // A crash after a decision is committed but before old records are trimmed leaves a few extra records.
             // Later commits remove them.
-            let oldest_allowed = header.decisions.saturating_sub(RETAINED_DECISIONS + ARCHIVE_BATCH_SIZE as u64);
+            let oldest_allowed = header.decisions.saturating_sub(RETAINED_DECISIONS + 3 * ARCHIVE_INTERVAL);
             for number in numbers.range(..oldest_allowed) {
                 let message = format!("older than the last {RETAINED_DECISIONS} decisions and will never be removed");
                 violations.push(Violation::new(subject(*number), message));
@@ -330,7 +357,7 @@ fn revision_to_generation(revision: u64) -> i64 {
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, serde_json::Error> {
-    serde_json::from_slice(value)
+    serde_json::from_slice(&to_json(value))
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ fn consistent_store() -> Vec<(&'static str, Value)> {
     let payload = json!({"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "shop:v2"}});
     vec![
         ("assignments/m/r", assignment),
-        ("claims/m/Deployment.apps/shop/checkout", json!({"uid": "u", "rollout": "r"})),
+        ("claims/u", json!({"uid": "u", "rollout": "r", "groups": [[["Deployment.apps/shop/checkout"], ["m"]]]})),
         ("decisions/u/000000000001", decision),
         ("meta/epoch", json!(5)),
         ("of/a/newer/release", json!({})),
@@ -85,7 +85,7 @@ fn records_without_a_header_are_orphans() {
             "rollouts/u/history: orphaned: the rollout has no header",
             "rollouts/u/members/m: orphaned: the rollout has no header",
             "assignments/m/r: rollout 'r' with UID u not found",
-            "claims/m/Deployment.apps/shop/checkout: orphaned: rollout 'r' with UID u not found",
+            "claims/u: orphaned: rollout 'r' with UID u not found",
             "decisions/u/000000000001: orphaned: the rollout has no header",
         ]
     );
@@ -122,7 +122,7 @@ fn assignment_and_member_record_require_each_other() {
 
 #[test]
 fn rule_07_apply_assignment_requires_a_claim() {
-    let claim = "claims/m/Deployment.apps/shop/checkout";
+    let claim = "claims/u";
     let unclaimed =
         "assignments/m/r: intent is Apply but the claim on Deployment.apps/shop/checkout is held by no rollout";
     assert_eq!(violations_without(claim), [unclaimed]);

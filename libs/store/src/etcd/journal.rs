@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use store_node::{MAX_OPERATIONS, Op, TermFence, TxnOutcome};
+use store_node::{Op, TermFence, TxnOutcome};
 use tokio::time::sleep;
 
 use super::{EtcdState, reading};
+use crate::api::MAX_OPERATIONS;
 use crate::api::{MAX_PAGE, ReadError, WriteError};
 use crate::journal::{
     ExceededLimit, JournalLimits, JournalPage, JournalPartition, RECORDS, RecordKey, Retention, TruncationMarker,

@@ -72,7 +72,7 @@ pub async fn transaction_limits_are_enforced<B: Backend>() {
     let puts = |count: usize| (0..count).map(|n| put(&format!("k{n}"), "v")).collect::<Vec<_>>();
     let conditions = |count: usize| (0..count).map(|n| absent(&format!("c{n}"))).collect::<Vec<_>>();
     let invalid_transactions = [
-        (vec![], puts(MAX_OPERATIONS + 1)),
+        (vec![], puts(store.max_operations() + 1)),
         (conditions(51), puts(50)),
         (vec![], vec![put("a", "1"), delete("a")]),
         (vec![], vec![put("a", &"x".repeat(MAX_TXN_BYTES))]),
@@ -84,7 +84,7 @@ pub async fn transaction_limits_are_enforced<B: Backend>() {
         assert!(matches!(rejected, Err(WriteError::Invalid { .. })), "{rejected:?}");
     }
     assert!(store.range("", None, 1).await.unwrap().items.is_empty());
-    commit_txn(&store, vec![], puts(MAX_OPERATIONS)).await;
+    commit_txn(&store, vec![], puts(store.max_operations())).await;
     commit_txn(&store, conditions(50), puts(50)).await;
     let longest = |n: usize| format!("{n:03}{}", "k".repeat(MAX_KEY_BYTES - 3));
     let value = "x".repeat(18 * 1024);

@@ -165,21 +165,30 @@ fn rolling_back_members(view: &RolloutView<'_>) -> ShortList<MemberProblem> {
 fn catch_up_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Option<WaitingOn> {
     let RolloutView { state, inputs, .. } = view;
     let latest = state.latest.as_ref()?;
-    let pending = latest.pending_members(&state.members);
     if !run.allows_catch_up() {
         let members = latest.failed_members(&state.members).into_iter().map(str::to_owned).collect();
         let (failures, allowed) = (run.worst_stage().failures, run.worst_stage().failure_limit);
-        return Some(WaitingOn::CatchUpHeld { failures, allowed, members, pending: pending.len() });
+        return Some(WaitingOn::CatchUpHeld {
+            failures,
+            allowed,
+            members,
+            pending: latest.pending_members(&state.members).len(),
+        });
     }
-    if pending.is_empty() {
+    let pending = view.pending_members();
+    let are_all_started = !latest.unstarted_members().iter().any(|name| state.phase_of(name).is_pending());
+    if pending.is_empty() && are_all_started {
+        if view.is_plan_current && !latest.members.is_empty() {
+            return None;
+        }
         return claim_conflict(rollout, inputs).or_else(|| selection_reason(view, rollout, run));
     }
     if needs_extending_run(state, rollout, latest.unstarted_members(), inputs) {
         return Some(reason_before_start(state, rollout, inputs));
     }
-    let started: BTreeSet<&str> = latest.started_members().iter().map(String::as_str).collect();
-    let (deferred, cordoned) = latest.deferred_members(&state.members, inputs);
-    if pending.iter().all(|name| started.contains(name)) && deferred.iter().all(|name| inputs.is_unreachable(name)) {
+    let (cordoned, deferred): (Vec<_>, Vec<_>) =
+        pending.into_iter().partition(|name| inputs.is_blocked_by_cordon(name, state.phase_of(name)));
+    if are_all_started && deferred.iter().all(|name| inputs.is_unreachable(name)) {
         let to_owned_names = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
         let (cordoned, members) = (to_owned_names(cordoned), to_owned_names(deferred));
         return Some(WaitingOn::Deferred { members, cordoned, revision: run.revision.clone() });

@@ -1,0 +1,115 @@
+//! Determines how a change to one member affects a rollout, so that unaffected rollouts do no work (rule 61).
+
+use crds::{ClusterSelector, Payload};
+
+use crate::gate::Analysis;
+use crate::{DesiredState, MemberInfo, Pipeline, Rollout, RolloutState, Run};
+
+/// What a change to a member can change in a rollout, in ascending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// Neither a decision nor the status.
+    None,
+    /// The member's progress, but not the plan.
+    Progress,
+    /// Anything.
+    Plan,
+}
+
+/// Returns the impact on a rollout if the member `name` changes from `before` to `after`. `None` means that the member
+/// has no `MemberCluster`.
+///
+/// The member that represents the hub is a separate input ([`crate::HubInfo::member`]), which this does not cover.
+pub fn member_impact(
+    state: &RolloutState,
+    desired: &DesiredState,
+    name: &str,
+    before: Option<&MemberInfo>,
+    after: Option<&MemberInfo>,
+) -> Impact {
+    let impact = match (before, after) {
+        (Some(before), Some(after)) => impact_if_involved(state, desired, before, after),
+        // An alert gate checks whether an alert names any member.
+        _ if state.watches_alerts() => return Impact::Plan,
+        _ => Impact::Plan,
+    };
+    let is_involved = || {
+        state.members.contains_key(name)
+            || before.into_iter().chain(after).any(|info| concerns_member(state, desired, name, info))
+            || state
+                .latest
+                .iter()
+                .chain(&state.catch_up)
+                .any(|campaign| campaign.members.iter().any(|planned| planned == name))
+    };
+    if impact != Impact::None && is_involved() { impact } else { Impact::None }
+}
+
+/// Returns whether the rollout reads a member even if it has neither planned nor assigned it.
+pub(crate) fn concerns_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
+    let is_selected = match desired {
+        DesiredState::Present { rollout } => {
+            rollout.selector.as_ref().is_some_and(|selector| selector.matches(&info.labels))
+                || rollout.targets.iter().any(|target| target == name)
+        }
+        DesiredState::Invalid { problems, .. } => problems.iter().any(|problem| problem.affects(name, info)),
+        DesiredState::Deleted { .. } => false,
+    };
+    is_selected || state.run().is_some_and(|run| run.orphaned_clusters.contains_key(&info.binding.cluster_id))
+}
+
+fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {
+    let MemberInfo { labels, reachable, cordoned, uploaded, api_level, problem, binding, mismatch } = before;
+    let mut changed_keys =
+        labels.keys().chain(after.labels.keys()).filter(|key| labels.get(*key) != after.labels.get(*key));
+    let is_read = |key: &String| desired.rollout().is_none_or(|rollout| reads_label(state, rollout, key));
+    if (cordoned, uploaded, api_level, binding) != (&after.cordoned, &after.uploaded, &after.api_level, &after.binding)
+        || changed_keys.any(is_read)
+    {
+        return Impact::Plan;
+    }
+    if (reachable, problem, mismatch) == (&after.reachable, &after.problem, &after.mismatch) {
+        return Impact::None;
+    }
+    // A member that joined a finished stage enters the started waves once it is reachable.
+    let has_waiting_joiner = state.run().is_some_and(|run| run.is_progressing() && run.next_catch_up_stage().is_some());
+    if has_waiting_joiner { Impact::Plan } else { Impact::Progress }
+}
+
+fn reads_label(state: &RolloutState, rollout: &Rollout, key: &str) -> bool {
+    let campaigns = state.latest.iter().chain(&state.catch_up);
+    let mut runs = campaigns.map(|campaign| &campaign.run).chain(state.successful_run());
+    let mut payloads = rollout.payload.iter().map(|payload| &payload.content).chain(state.history.payloads.values());
+    rollout.selector.iter().any(|selector| selector_reads(selector, key))
+        || pipeline_reads(&rollout.pipeline, key)
+        || payloads.any(|payload| payload_reads(payload, key))
+        || runs.any(|run| run_reads(run, key))
+}
+
+fn run_reads(run: &Run, key: &str) -> bool {
+    let mut rates = run.gating.defaults.iter().map(|defaults| &defaults.success_rate);
+    pipeline_reads(&run.pipeline, key)
+        || payload_reads(&run.payload, key)
+        || rates.any(|rate| rate.good.reads_label(key) || rate.total.reads_label(key))
+}
+
+fn pipeline_reads(Pipeline { stages, order, analysis }: &Pipeline, key: &str) -> bool {
+    let mut order_keys = order.iter().flat_map(|order| order.priority_label.iter().chain(&order.spread_by));
+    order_keys.any(|order_key| order_key == key)
+        || stages.iter().flat_map(|stage| &stage.selector).any(|selector| selector_reads(selector, key))
+        || stages.iter().flat_map(|stage| &stage.analysis).chain(analysis).any(|analysis| analysis_reads(analysis, key))
+}
+
+fn analysis_reads(analysis: &Analysis, key: &str) -> bool {
+    let rate = analysis.success_rate.iter().flat_map(|rate| &rate.queries).flat_map(|(good, total)| [good, total]);
+    analysis.metrics.iter().flat_map(|metric| metric.rule.templates()).chain(rate).any(|query| query.reads_label(key))
+}
+
+fn payload_reads(payload: &Payload, key: &str) -> bool {
+    payload.overrides.iter().any(|entry| selector_reads(&entry.cluster_selector, key))
+}
+
+fn selector_reads(selector: &ClusterSelector, key: &str) -> bool {
+    selector.match_labels.contains_key(key)
+        || selector.match_expressions.iter().any(|requirement| requirement.key == key)
+}

@@ -1,0 +1,77 @@
+//! Makes the records of different members share their equal parts, such as images and manifest references.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::hash::Hash;
+
+use crds::{
+    AssignedManifests, AssignedRollout, AssignedWorkload, RolloutAssignmentSpec, RolloutAssignmentStatus, Shared,
+};
+use rollout_core::MemberRecord;
+
+/// One shared copy of each value that is in use.
+#[derive(Clone, Debug)]
+pub(super) struct Interner<T> {
+    values: HashSet<Shared<T>>,
+    /// The size at which unused values are dropped. It is reset to twice the remaining size, so the total cost is linear.
+    sweep_at: usize,
+}
+
+impl<T> Default for Interner<T> {
+    fn default() -> Self {
+        Self { values: HashSet::new(), sweep_at: 0 }
+    }
+}
+
+/// Sharing is not observable, so it does not distinguish two mirrors.
+impl<T> PartialEq for Interner<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T: Clone + Eq + Hash> Interner<T> {
+    /// Replaces a value, if there is one, with the shared copy.
+    pub fn intern(&mut self, value: Option<&mut Shared<T>>) {
+        let Some(value) = value else { return };
+        if let Some(shared) = self.values.get(value) {
+            return value.clone_from(shared);
+        }
+        if self.values.len() >= self.sweep_at {
+            self.values.retain(Shared::has_clones);
+            self.sweep_at = 2 * self.values.len();
+        }
+        self.values.insert(value.clone());
+    }
+}
+
+/// The interners for the records that exist once per member and rollout.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct RecordInterner {
+    rollouts: Interner<AssignedRollout>,
+    workloads: Interner<AssignedWorkload>,
+    manifests: Interner<AssignedManifests>,
+    images: Interner<BTreeMap<String, String>>,
+    containers: Interner<BTreeSet<String>>,
+}
+
+impl RecordInterner {
+    pub fn intern_assignment(&mut self, spec: &mut RolloutAssignmentSpec) {
+        self.rollouts.intern(Some(&mut spec.rollout));
+        self.workloads.intern(spec.workload.as_mut());
+        self.manifests.intern(spec.manifests.as_mut());
+        self.images.intern(spec.previous.as_mut().map(|previous| &mut previous.images));
+    }
+
+    pub fn intern_report(&mut self, rollout: &mut Shared<AssignedRollout>, status: &mut RolloutAssignmentStatus) {
+        self.rollouts.intern(Some(rollout));
+        self.images.intern(status.workload.as_mut().map(|workload| &mut workload.images));
+    }
+
+    pub fn intern_record(&mut self, record: &mut MemberRecord) {
+        self.containers.intern(Some(&mut record.containers));
+        self.images.intern(record.previous.as_mut().map(|previous| &mut previous.images));
+        if let Some(settled) = &mut record.settled {
+            self.intern_record(settled);
+        }
+    }
+}
