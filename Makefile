@@ -12,7 +12,7 @@ GENERATORS := --bin crdgen --bin api-reference --bin kubectl-clusterrollout --bi
 
 .DEFAULT_GOAL := help
 .PHONY: help demo test test-others test-release verify fix docs screenshots images release bases fuzz deny \
-	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-fleet bench-agent bench-dashboard
+	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent
 
 help: ## List the targets
 	@awk -F ': .*## ' '/^[a-z-]+: .*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -112,17 +112,11 @@ bench-rounds: ## Compare batched and per-member queries on a real Prometheus
 	$(CARGO) build --release --workspace --locked --example bench_rounds
 	'$(TARGET)/release/examples/bench_rounds'
 
-bench-fleet: ## Measure controller load during analysis of 500 fake members (15 minutes; ARGS sets the count)
-	$(CARGO) build --release --workspace --bins --locked
-	$(CARGO) build --release --workspace --locked --example bench_fleet
-	'$(TARGET)/release/examples/bench_fleet' $(ARGS)
+bench-scale: ## Measure the controller with MEMBERS=500 fake members and ROLLOUTS=100 (ARGS=--help lists the options)
+	$(CARGO) build --release --workspace --locked --example bench_scale
+	'$(TARGET)/release/examples/bench_scale' $(if $(MEMBERS),--members $(MEMBERS)) $(if $(ROLLOUTS),--rollouts $(ROLLOUTS)) $(ARGS)
 
 bench-agent: ## Compare the memory and CPU usage of an idle agent with Open Cluster Management's (15 minutes)
 	$(CARGO) build --release --workspace --bins --locked
 	$(CARGO) build --release --workspace --locked --example bench_agent
 	'$(TARGET)/release/examples/bench_agent'
-
-bench-dashboard: ## Measure dashboard size, load time and cost per viewer with 10,000 members (ARGS sets the count)
-	$(CARGO) build --release --workspace --bins --locked
-	$(CARGO) build --release --workspace --locked --example bench_dashboard
-	'$(TARGET)/release/examples/bench_dashboard' $(ARGS)

@@ -88,8 +88,13 @@ impl CertificateAuthority {
 
     /// Creates an HTTP client that presents the given certificate.
     pub fn client(&self, pair: &CertifiedKey) -> Result<Client> {
+        self.client_from(Client::builder(), pair)
+    }
+
+    /// Like [`Self::client`], with the settings of `builder`.
+    pub(crate) fn client_from(&self, builder: ClientBuilder, pair: &CertifiedKey) -> Result<Client> {
         let identity = Identity::from_pem(format!("{}{}", pair.key, pair.certificate).as_bytes());
-        self.build_client(Client::builder().identity(identity.context("invalid client certificate")?))
+        self.build_client(builder.identity(identity.context("invalid client certificate")?))
     }
 
     /// Creates an HTTP client that presents no certificate.

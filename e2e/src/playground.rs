@@ -10,7 +10,7 @@
 pub mod charts;
 mod controllers;
 mod directory;
-mod fakes;
+pub mod fakes;
 mod install;
 mod manifests;
 mod metrics;
@@ -52,6 +52,7 @@ use crate::progress::Progress;
 use crate::prometheus::Prometheus;
 use controllers::Controller;
 use directory::PlaygroundDir;
+use fakes::Fakes;
 use install::Installation;
 use manifests::Manifests;
 use metrics::Metrics;
@@ -70,6 +71,7 @@ pub struct Playground {
     runners: Vec<PodRunner>,
     oom_killer: OomKiller,
     ca: CertificateAuthority,
+    fakes: Fakes,
 }
 
 /// Playground state shared with the background tasks.
@@ -135,7 +137,12 @@ impl Playground {
             Some(issuer) => issuer,
             None => install::load_member_ca(&fleet.hub).await?,
         };
-        let mut playground = Self { fleet, tasks: Vec::new(), runners, oom_killer, ca };
+        let fakes = Fakes::new(fleet.dir.path().join("fakes.json"));
+        let mut playground = Self { fleet, tasks: Vec::new(), runners, oom_killer, ca, fakes };
+        if options.fakes > 0 {
+            let Self { fakes, fleet, ca, tasks, .. } = &mut playground;
+            Box::pin(fakes.start(options.fakes, fleet, ca, tasks)).await?;
+        }
         if let Some(metrics) = &playground.fleet.metrics {
             let clients = playground.member_clients().await?;
             playground.tasks.extend(metrics.traffic.start(clients, &playground.fleet.progress).await?);
@@ -149,22 +156,9 @@ impl Playground {
         Ok(playground)
     }
 
-    /// Adds fake members for scale tests and waits until all are reachable.
-    ///
-    /// Their agents have no cluster and complete assignments immediately. They are named `fake-0001` and so on, and are
-    /// labeled `env: fake`.
-    pub async fn add_fakes(&mut self, count: usize) -> Result<()> {
-        let fleet = &self.fleet;
-        let context = fakes::FakeContext {
-            ca: &self.ca,
-            hub: &fleet.hub,
-            controllers: &fleet.controllers,
-            traffic: fleet.metrics.as_ref().map(|metrics| &metrics.traffic),
-        };
-        self.tasks.extend(fakes::start(count, &context).await?);
-        fakes::wait_until_reachable(count, &fleet.hub).await?;
-        fleet.progress.line(format!("Fake agents connected: {count}"));
-        Ok(())
+    /// Returns the fake members.
+    pub fn fakes(&self) -> &Fakes {
+        &self.fakes
     }
 
     /// Stops all processes, ClusterRollout components first and control planes last, and reports the result.

@@ -34,6 +34,9 @@ struct Up {
     /// Comma-separated member cluster names.
     #[arg(long, value_delimiter = ',')]
     names: Vec<String>,
+    /// Number of additional members with a fake agent and no cluster. Edit DIR/fakes.json to change their behavior.
+    #[arg(long, default_value_t = 0)]
+    fakes: usize,
     /// Number of controller replicas: 1, 3 or 5.
     #[arg(long, default_value_t = 3)]
     controllers: usize,
@@ -77,13 +80,14 @@ async fn main() -> ExitCode {
 }
 
 async fn run(up: Up) -> Result<()> {
-    let Up { members, names, controllers, no_webhook, hosted, nodes, prometheus, alertmanager, dir } = up;
+    let Up { members, names, fakes, controllers, no_webhook, hosted, nodes, prometheus, alertmanager, dir } = up;
     let mut options = Options::new(dir, members, controllers);
     if !names.is_empty() {
         options.members = names;
     }
     options.no_webhook = no_webhook;
     options.agentless = hosted;
+    options.fakes = fakes;
     options.nodes = nodes;
     options.prometheus = prometheus;
     options.alertmanagers = usize::from(alertmanager);

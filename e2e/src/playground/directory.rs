@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::disk;
 
 /// Entries that an earlier playground may have left. Nothing else in the directory is ever removed.
-const MANAGED_ENTRIES: [&str; 13] = [
+const MANAGED_ENTRIES: [&str; 15] = [
     "hub",
     "members",
     "faults",
@@ -18,6 +18,8 @@ const MANAGED_ENTRIES: [&str; 13] = [
     "logs",
     "state.json",
     "state.json.unfinished",
+    "fakes.json",
+    "fakes.json.unfinished",
     "traffic.json",
     "traffic.json.unfinished",
     "playground.sock",

@@ -40,7 +40,8 @@ impl Manifests<'_> {
         }
         for prefix in ["statefulSet: ", "[statefulsets/scale]\n  resourceNames: ["] {
             let name = format!("{prefix}{NAME_IN_CHART}");
-            anyhow::ensure!(text.contains(&name), "the hub chart no longer contains \"{name}\"");
+            let uses_etcd = !self.options.etcd_endpoints.is_empty();
+            anyhow::ensure!(uses_etcd || text.contains(&name), "the hub chart no longer contains \"{name}\"");
             text = text.replace(&name, &format!("{prefix}{STATEFUL_SET}"));
         }
         // The fault injection file uses a `hostPath` volume, which the restricted standard forbids.
@@ -120,7 +121,7 @@ impl Manifests<'_> {
             "filesSecretName": "alerts",
             "webhook": {"bearerTokenFile": "/etc/global-controller/alerts/token"},
         });
-        values["store"] = json!({"cluster": "playground"});
+        values["store"] = json!({"cluster": "playground", "etcd": {"endpoints": options.etcd_endpoints}});
         if let Some(address) = self.prometheus_url() {
             values["prometheus"] = json!({"sources": [{"name": SOURCE, "address": address}]});
             values["gates"]["successRate"] =

@@ -18,6 +18,8 @@ pub struct Options {
     pub dir: PathBuf,
     /// Member names. Each must be a DNS label.
     pub members: Vec<String>,
+    /// Number of additional members with a fake agent and no cluster.
+    pub fakes: usize,
     /// Number of controllers: 1, 3 or 5.
     pub controllers: usize,
     /// Members whose agent has no webhook endpoint and uses only its outbound stream.
@@ -61,6 +63,8 @@ pub struct Options {
     pub login: bool,
     /// Memory limit of each controller, such as `4Gi`. Defaults to the chart's limit.
     pub controller_memory_limit: Option<String>,
+    /// Endpoints of an etcd that replaces the embedded store.
+    pub etcd_endpoints: Vec<String>,
 }
 
 impl Options {
@@ -69,6 +73,7 @@ impl Options {
         Self {
             dir: dir.into(),
             members: (1..=members).map(|number| format!("member-{number}")).collect(),
+            fakes: 0,
             controllers,
             no_webhook: Vec::new(),
             agentless: Vec::new(),
@@ -90,6 +95,7 @@ impl Options {
             privileged_manifests: false,
             login: false,
             controller_memory_limit: None,
+            etcd_endpoints: Vec::new(),
         }
     }
 
@@ -188,14 +194,15 @@ impl Options {
             "the number of controllers must be 1, 3 or 5, got {}",
             self.controllers
         );
-        ensure!(!self.members.is_empty(), "at least one member is required");
+        ensure!(!self.members.is_empty() || self.fakes > 0, "at least one member is required");
         ensure!(self.nodes > 0, "each member needs at least one node");
         let mut seen = BTreeSet::new();
         for name in &self.members {
             ensure!(is_dns_label(name), "invalid member name \"{name}\": must be a DNS label");
             // These names would collide with part names such as `hub/etcd` and `controller-1`.
-            let reserved =
-                ["controller-", "alertmanager-", "host-", "inventory"].iter().any(|prefix| name.starts_with(prefix));
+            let reserved = ["controller-", "alertmanager-", "host-", "fake-", "inventory"]
+                .iter()
+                .any(|prefix| name.starts_with(prefix));
             ensure!(name != "hub" && !reserved, "member name \"{name}\" is reserved");
             ensure!(seen.insert(name), "duplicate member name \"{name}\"");
         }

@@ -28,6 +28,7 @@ mod disruptions;
 mod drift;
 mod examples;
 mod external_etcd;
+mod fakes;
 mod fault_points;
 mod fields;
 mod gates;

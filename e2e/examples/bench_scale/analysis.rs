@@ -1,0 +1,53 @@
+//! The cost of measuring every member's success rate on a real Prometheus during a pause.
+
+use anyhow::Result;
+use crds::{ActionKind, Phase};
+use e2e::playground::Options;
+use serde_json::json;
+
+use crate::fleet::Fleet;
+use crate::meter::print_row;
+use crate::options::Arguments;
+use crate::rollouts::{LONG_PAUSE, payload};
+
+/// The workload that has traffic before its first rollout.
+const NAME: &str = "checkout";
+/// The default measurement interval.
+const INTERVAL_SECONDS: f64 = 30.0;
+
+pub async fn measure(arguments: &Arguments) -> Result<()> {
+    let fleet = Fleet::start(arguments.clone(), Options::with_prometheus).await?;
+    // Matching the member by regex prevents batching.
+    let per_member = json!({"successRate": {
+        "good": r#"sum(increase(http_requests_total{cluster=~"{{cluster}}",code!~"5.."}[{{window}}]))"#,
+        "total": r#"sum(increase(http_requests_total{cluster=~"{{cluster}}"}[{{window}}]))"#,
+    }});
+    for (label, version, analysis) in [("batched", "v2", None), ("per-member", "v3", Some(per_member))] {
+        let mut spec = payload(NAME, version, 0);
+        spec["clusterSelector"] = json!({"matchLabels": {"fake": "true"}});
+        if let Some(analysis) = analysis {
+            spec["analysis"] = analysis;
+        }
+        let phase = async {
+            fleet.apply(NAME, spec, LONG_PAUSE).await?;
+            fleet.wait_for_version(NAME, version, arguments.members.get()).await;
+            fleet.wait_for_phase(NAME, Phase::Verifying).await?;
+            fleet.settle().await;
+            let before = count_queries(&fleet).await?;
+            let usage = fleet.measure_window().await;
+            let queries = (count_queries(&fleet).await? - before) * INTERVAL_SECONDS / usage.seconds;
+            print_row(&format!("analysis, {label} queries"), format!("{usage}; {queries:.0} queries per round"));
+            fleet.request_action(NAME, ActionKind::Abort).await?;
+            fleet.wait_for_phase(NAME, Phase::RolledBack).await
+        };
+        fleet.supervise(phase).await?;
+    }
+    fleet.keep_if_requested().await;
+    Ok(())
+}
+
+async fn count_queries(fleet: &Fleet) -> Result<f64> {
+    let metrics = fleet.playground.metrics(&fleet.playground.leader().await?.id.unwrap_or_default()).await?;
+    let lines = metrics.lines().filter(|line| line.starts_with("clusterrollout_controller_prometheus_queries_total"));
+    Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
+}

@@ -1,0 +1,129 @@
+//! The benchmark's rollouts: *services*, which are the load, and *probes*, which select one member.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use crds::{ActionKind, ClusterScopeRollout, Phase, RolloutAction};
+use e2e::playground::fakes::{self, VERSION_LABEL};
+use e2e::playground::samples::{self, NAMESPACE};
+use kube::Api;
+use kube::api::{Patch, PatchParams, PostParams};
+use serde_json::{Value, json};
+
+use crate::fleet::{Fleet, for_each_index};
+
+const API_VERSION: &str = "rollout.example.com/v1alpha1";
+/// A pause that outlasts every phase, in seconds.
+pub const LONG_PAUSE: u32 = 86_400;
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub fn service_name(index: usize) -> String {
+    format!("service-{:03}", index + 1)
+}
+
+/// Returns a spec with only a payload: an image, or `manifests` objects of about 1 kB.
+pub fn payload(name: &str, version: &str, manifests: usize) -> Value {
+    if manifests == 0 {
+        let images = json!({"app": samples::image(name, version)});
+        return json!({"workload": {"kind": "Deployment", "namespace": NAMESPACE, "name": name, "images": images}});
+    }
+    let object = |index| {
+        let data: Value =
+            (0..20).map(|key| (format!("setting-{key}"), format!("{name}-{version}-{key:012}"))).collect();
+        let metadata =
+            json!({"namespace": NAMESPACE, "name": format!("{name}-{index}"), "labels": {VERSION_LABEL: version}});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
+    };
+    json!({"manifests": (0..manifests).map(object).collect::<Value>()})
+}
+
+impl Fleet {
+    pub fn rollouts(&self) -> Api<ClusterScopeRollout> {
+        Api::all(self.client.clone())
+    }
+
+    /// Applies a rollout with one step, which ends with a pause of `pause` seconds.
+    pub async fn apply(&self, name: &str, mut spec: Value, pause: u32) -> Result<()> {
+        spec["rolloutStrategy"] = json!({
+            "maxConcurrency": format!("{}%", self.arguments.max_concurrency),
+            "canary": {"steps": [{"setWeight": 100, "pause": pause}], "soakSeconds": 0},
+        });
+        let object =
+            json!({"apiVersion": API_VERSION, "kind": "ClusterScopeRollout", "metadata": {"name": name}, "spec": spec});
+        self.rollouts().patch(name, &PatchParams::apply("bench-scale"), &Patch::Apply(object)).await?;
+        Ok(())
+    }
+
+    pub async fn apply_services(&self, version: &str) -> Result<()> {
+        let (members, selected) = (self.arguments.members.get(), self.arguments.selected());
+        for_each_index(self.arguments.rollouts.get(), |index| async move {
+            let (name, group) = (service_name(index), (index % (members / selected)).to_string());
+            let labels = if selected < members { json!({"group": group}) } else { json!({"fake": "true"}) };
+            let mut spec = payload(&name, version, self.arguments.manifests);
+            spec["clusterSelector"] = json!({"matchLabels": labels});
+            self.apply(&name, spec, 0).await
+        })
+        .await
+    }
+
+    /// Applies a probe and waits until its member has the version.
+    pub async fn deliver_probe(&self, name: &str, version: &str, pause: u32) -> Result<()> {
+        let mut spec = payload(name, version, 0);
+        spec["targetClusters"] = json!([fakes::name(0)]);
+        self.apply(name, spec, pause).await?;
+        self.wait_for_version(name, version, 1).await;
+        Ok(())
+    }
+
+    /// Requests an action on the latest run that the fakes have seen, so that a lagging status does not delay it.
+    pub async fn request_action(&self, name: &str, action: ActionKind) -> Result<()> {
+        let run = self.ledger().latest_run(name).with_context(|| format!("no fake has received {name}"))?;
+        let spec = serde_json::from_value(json!({
+            "rollout": {"name": name, "uid": run.rollout.uid}, "run": run.rollout.run, "step": 1,
+            "revision": run.revision, "action": action, "scopes": {"namespaces": [NAMESPACE]},
+            "user": self.user, "reason": "benchmark",
+        }))?;
+        let object = RolloutAction::new(&format!("{name}-{}", run.rollout.run), spec);
+        Api::all(self.client.clone()).create(&PostParams::default(), &object).await?;
+        Ok(())
+    }
+
+    /// Returns the number of pairs of member and service that have a version.
+    pub fn count_updates(&self, version: &str) -> usize {
+        (0..self.arguments.rollouts.get()).map(|index| self.ledger().count(&service_name(index), version)).sum()
+    }
+
+    pub async fn wait_for_updates(&self, version: &str, target: usize) {
+        self.wait_for_count("updates", target, || self.count_updates(version)).await;
+    }
+
+    pub async fn wait_for_version(&self, name: &str, version: &str, members: usize) {
+        let description = format!("members to receive {name} {version}");
+        self.wait_for_count(&description, members, || self.ledger().count(name, version)).await;
+    }
+
+    /// Waits until the fakes have a version of all services, and the hub shows that all have succeeded.
+    pub async fn wait_for_services(&self, version: &str) -> Result<()> {
+        self.wait_for_updates(version, self.arguments.assignments()).await;
+        for index in 0..self.arguments.rollouts.get() {
+            self.wait_for_phase(&service_name(index), Phase::Succeeded).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the status shows a phase for the current spec and for the latest run that the fakes have seen.
+    pub async fn wait_for_phase(&self, name: &str, phase: Phase) -> Result<()> {
+        loop {
+            let object = self.rollouts().get(name).await?;
+            let status = object.status.unwrap_or_default();
+            let is_current = Some(status.observed_generation) == object.metadata.generation
+                && self.ledger().latest_run(name).is_none_or(|run| run.rollout.run <= status.run);
+            if is_current && status.phase == Some(phase) {
+                return Ok(());
+            }
+            let reason = status.waiting_on.map(|waiting| waiting.message).unwrap_or_default();
+            self.waiting_for.replace(format!("{name} to be {phase:?} (phase {:?}: {reason})", status.phase));
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! The agent protocol of a fake. Requests, intervals and retries match those of `cluster-agent/src/hub`.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::Result;
+use crds::{
+    AGENT_API_LEVEL, AgentInfo, AssignmentEvent, BINDING_HEADER, BindRequest, Binding, Heartbeat, Heartbeats,
+    RegisterRequest, Reports, short_sha256,
+};
+use parking_lot::Mutex;
+use reqwest::{Client, Method, RequestBuilder, Response};
+use serde::Serialize;
+use tokio::sync::{Notify, watch};
+use tokio::time::{MissedTickBehavior, sleep, timeout, timeout_at};
+
+use super::behavior::{Behavior, Behaviors};
+use super::cluster::FakeCluster;
+use crate::pki::{CertificateAuthority, MEMBER_ORGANIZATION};
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+const BIND_INTERVAL: Duration = Duration::from_millis(10_250);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BATCH: usize = 256;
+
+pub(super) struct FakeAgent {
+    member: String,
+    cluster: Mutex<FakeCluster>,
+    behaviors: watch::Receiver<Behaviors>,
+    client: Client,
+    /// Base URLs of the replicas' agent listeners.
+    urls: Arc<[String]>,
+    /// Index of the replica that is tried first, modulo their number.
+    replica: AtomicUsize,
+    binding: Mutex<String>,
+    connected: Notify,
+    changed: Notify,
+}
+
+impl FakeAgent {
+    pub fn new(
+        cluster: FakeCluster,
+        ca: &CertificateAuthority,
+        urls: Arc<[String]>,
+        replica: usize,
+        behaviors: watch::Receiver<Behaviors>,
+    ) -> Result<Self> {
+        let builder = Client::builder().http2_keep_alive_interval(KEEP_ALIVE).http2_keep_alive_timeout(KEEP_ALIVE);
+        Ok(Self {
+            client: ca.client_from(builder, &ca.issue(MEMBER_ORGANIZATION, &cluster.member)?)?,
+            member: cluster.member.clone(),
+            cluster: Mutex::new(cluster),
+            behaviors,
+            urls,
+            replica: AtomicUsize::new(replica),
+            binding: Mutex::default(),
+            connected: Notify::new(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Talks to the hub whenever the fake is not set to be disconnected.
+    pub async fn run(self) {
+        let mut behaviors = self.behaviors.clone();
+        let is_disconnected = |all: &Behaviors| Behavior::of(all, &self.member).disconnected;
+        while behaviors.wait_for(|all| !is_disconnected(all)).await.is_ok() {
+            tokio::select! {
+                () = Box::pin(self.connect()) => {}
+                result = behaviors.wait_for(is_disconnected) => if result.is_err() { return },
+            }
+        }
+    }
+
+    async fn connect(&self) {
+        let mut backoff = Backoff::default();
+        while self.bind().await.is_err() {
+            backoff.wait().await;
+        }
+        tokio::join!(
+            self.keep_bound(),
+            self.keep_stream(),
+            self.register(),
+            self.send_heartbeats(),
+            self.send_reports()
+        );
+    }
+
+    async fn bind(&self) -> Result<()> {
+        let request = BindRequest { member: self.member.clone(), cluster_id: short_sha256(&self.member), owner: None };
+        let binding: Binding = self.post("/v1/bind", &request).await?.json().await?;
+        *self.binding.lock() = binding.to_string();
+        Ok(())
+    }
+
+    async fn keep_bound(&self) {
+        loop {
+            sleep(BIND_INTERVAL).await;
+            // Without an answer, an agent keeps its binding.
+            let _ = self.bind().await;
+        }
+    }
+
+    async fn keep_stream(&self) {
+        let mut backoff = Backoff::default();
+        for replica in self.replica.load(Ordering::Relaxed)..usize::MAX {
+            let result = self.read_stream(replica, &mut backoff).await;
+            tracing::debug!(fake = self.member, ?result, "assignment stream ended");
+            backoff.wait().await;
+        }
+    }
+
+    async fn read_stream(&self, replica: usize, backoff: &mut Backoff) -> Result<()> {
+        let request = self.request(Method::GET, replica, "/v1/assignments").query(&[("member", &self.member)]);
+        let mut stream = timeout(REQUEST_TIMEOUT, request.send()).await??.error_for_status()?;
+        self.replica.store(replica, Ordering::Relaxed);
+        let ledger = Arc::clone(&self.cluster.lock().ledger);
+        let (mut buffer, mut connection) = (Vec::new(), None);
+        while let Some(chunk) = timeout(STREAM_IDLE_TIMEOUT, stream.chunk()).await?? {
+            buffer.extend_from_slice(&chunk);
+            let Some(end) = buffer.iter().rposition(|byte| *byte == b'\n') else { continue };
+            for line in str::from_utf8(&buffer[..end])?.lines().filter(|line| !line.is_empty()) {
+                match serde_json::from_str(line)? {
+                    AssignmentEvent::Assign(assignment) => {
+                        let behavior = Behavior::of(&self.behaviors.borrow(), &self.member);
+                        self.cluster.lock().accept(assignment.spec, behavior);
+                        self.changed.notify_one();
+                    }
+                    AssignmentEvent::Synced if connection.is_none() => {
+                        connection = Some(ledger.record_connection());
+                        *backoff = Backoff::default();
+                        self.cluster.lock().resend_reports();
+                        self.connected.notify_one();
+                        self.changed.notify_one();
+                    }
+                    AssignmentEvent::Upload => {
+                        let uploads = self.cluster.lock().uploads();
+                        for upload in uploads {
+                            self.post("/v1/uploads", &upload).await?;
+                        }
+                    }
+                    AssignmentEvent::Synced | AssignmentEvent::Query(_) => {}
+                }
+            }
+            buffer.drain(..=end);
+        }
+        Ok(())
+    }
+
+    /// Registers after each new connection.
+    async fn register(&self) {
+        let info = AgentInfo {
+            agent_version: "fake".to_owned(),
+            kubernetes_version: "v1.37.0".to_owned(),
+            nodes: 1,
+            ready_nodes: 1,
+            api_level: AGENT_API_LEVEL,
+            has_prometheus: Some(false),
+        };
+        let request = RegisterRequest { member: self.member.clone(), info };
+        loop {
+            self.connected.notified().await;
+            let mut backoff = Backoff::default();
+            while self.post("/v1/register", &request).await.is_err() {
+                backoff.wait().await;
+            }
+        }
+    }
+
+    async fn send_heartbeats(&self) {
+        let body = Heartbeats { heartbeats: vec![Heartbeat { member: self.member.clone(), age_millis: 0 }] };
+        let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            // Lost heartbeats make the member unreachable, as with a real agent.
+            let _ = self.post("/v1/heartbeats", &body).await;
+        }
+    }
+
+    /// Sends the pending reports, one batch at a time.
+    async fn send_reports(&self) {
+        let (mut backoff, mut limit) = (Backoff::default(), MAX_BATCH);
+        loop {
+            let next_update = self.cluster.lock().finish_updates();
+            let batch = Reports { reports: self.cluster.lock().pending_reports(limit) };
+            if batch.reports.is_empty() {
+                limit = MAX_BATCH;
+                match next_update {
+                    Some(at) => timeout_at(at, self.changed.notified()).await.unwrap_or_default(),
+                    None => self.changed.notified().await,
+                }
+                continue;
+            }
+            match self.post("/v1/reports", &batch).await {
+                Err(error) if !is_rejection(&error) => backoff.wait().await,
+                // One report in the batch is invalid, so send them one at a time.
+                Err(_) if batch.reports.len() > 1 => limit = 1,
+                result => {
+                    backoff = Backoff::default();
+                    let mut cluster = self.cluster.lock();
+                    cluster.ledger.anomalies.lock().rejected_reports += usize::from(result.is_err());
+                    cluster.acknowledge(&batch.reports);
+                }
+            }
+        }
+    }
+
+    /// Posts to the stream's replica, then to the others, until one accepts or rejects the request.
+    async fn post(&self, path: &str, body: &(impl Serialize + Sync)) -> reqwest::Result<Response> {
+        let (first, mut offset) = (self.replica.load(Ordering::Relaxed), 0);
+        loop {
+            let request = self.request(Method::POST, first + offset, path).timeout(REQUEST_TIMEOUT).json(body);
+            match request.send().await.and_then(Response::error_for_status) {
+                Err(error) if !is_rejection(&error) && offset + 1 < self.urls.len() => offset += 1,
+                result => return result,
+            }
+        }
+    }
+
+    fn request(&self, method: Method, replica: usize, path: &str) -> RequestBuilder {
+        let url = format!("{}{path}", self.urls[replica % self.urls.len()]);
+        self.client.request(method, url).header(BINDING_HEADER, self.binding.lock().as_str())
+    }
+}
+
+/// Returns true if retrying the request unchanged would fail again.
+fn is_rejection(error: &reqwest::Error) -> bool {
+    error
+        .status()
+        .is_some_and(|status| status.is_client_error() && ![408, 412, 421, 425, 429].contains(&status.as_u16()))
+}
+
+/// Exponential backoff. Each delay is jittered between 50% and 100% of its value.
+#[derive(Default)]
+struct Backoff(Duration);
+
+impl Backoff {
+    async fn wait(&mut self) {
+        self.0 = (self.0 * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        let [random, ..] = RandomState::new().hash_one(0).to_le_bytes();
+        sleep(self.0.mul_f64(0.5 + f64::from(random) / 510.0)).await;
+    }
+}
