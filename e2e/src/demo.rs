@@ -8,8 +8,9 @@ mod view;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
+use tokio::process::Child;
 use tokio::time::sleep;
 
 pub use scenario::Scenario;
@@ -123,8 +124,20 @@ async fn print_summary(
     Ok(())
 }
 
+/// Runs `kubectl clusterrollout dashboard`, so that the buttons act with the hub's admin credentials. Returns the
+/// process, which ends when it is dropped, and the URL.
+pub async fn serve_dashboard(playground: &Playground) -> Result<(Child, String)> {
+    // Prefer a follower, because the demo suggests stopping the leader.
+    let leader = playground.leader().await.ok().and_then(|leader| leader.id);
+    let controller = playground.controllers().into_iter().min_by_key(|(id, _)| Some(id) == leader.as_ref());
+    let (_, controller) = controller.context("the playground has no controllers")?;
+    let (process, url) = playground.plugin().start(&["dashboard", "--port=0", "--controller", &controller]).await?;
+    ensure!(!url.is_empty(), "kubectl clusterrollout dashboard printed no URL");
+    Ok((process, url))
+}
+
 /// Prints the dashboard URL and three copy-and-paste commands to try while the playground runs.
-pub async fn print_next_steps(playground: &Playground, screen: &Screen) {
+pub async fn print_next_steps(playground: &Playground, dashboard: &str, screen: &Screen) {
     let leader = playground.leader().await.ok().and_then(|leader| leader.id);
     let leader = leader.unwrap_or_else(|| "controller-1".to_owned());
     let kubectl = display_path(&playground.dir().join("kubectl"));
@@ -133,7 +146,7 @@ pub async fn print_next_steps(playground: &Playground, screen: &Screen) {
     let (binary, dir) = (display_path(&binary), display_path(playground.dir()));
     let image = samples::image("checkout", "v4");
     let patch = json!({"spec": {"workload": {"images": {"app": image}}}});
-    screen.line(&format!("Dashboard: {}", playground.state().dashboard.unwrap_or_default()));
+    screen.line(&format!("Dashboard: {dashboard}"));
     screen.line("Open the dashboard, then try these commands in another terminal:");
     for (description, command) in [
         ("Roll out the next image", format!("{kubectl} patch csro checkout --type merge --patch '{patch}'")),

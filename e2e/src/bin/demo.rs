@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Parser;
 use clap::builder::FalseyValueParser;
-use e2e::demo::{Scenario, Screen, print_next_steps, run_scenario};
+use e2e::demo::{Scenario, Screen, print_next_steps, run_scenario, serve_dashboard};
 use e2e::playground::{Options, Playground};
 use e2e::progress::Progress;
 use e2e::repository;
@@ -59,7 +59,8 @@ async fn run() -> Result<ExitCode> {
         screen.line(&format!("Demo failed: {error:#}"));
     }
     if !once && outcome.is_some() {
-        print_next_steps(&playground, &screen).await;
+        let (_proxy, dashboard) = serve_dashboard(&playground).await?;
+        print_next_steps(&playground, &dashboard, &screen).await;
         screen.line("The playground is still running. Press Ctrl-C to stop it.");
         signals.recv().await;
     }

@@ -18,7 +18,9 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     let dir = TestDir::new("dashboard").unwrap();
     let playground = start_fleet(Options::new(dir.path(), 3, 1).named(&MEMBERS)).await;
     let browser = Browser::open(dir.path()).await;
-    browser.page.goto(&playground.state().dashboard.unwrap()).await.unwrap();
+    let (_proxy, url) = e2e::demo::serve_dashboard(&playground).await.unwrap();
+    browser.page.goto(&url).await.unwrap();
+    click(&browser, "#tab-clusters").await;
     // A reload would clear this marker.
     browser.run("window.loadedOnce = true;").await.unwrap();
     browser
@@ -27,7 +29,8 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
             "return document.querySelectorAll('tr[data-member][data-stale=\"false\"]').length === 3;",
         )
         .await;
-    browser.wait_until("no rollout", "return document.querySelectorAll('[data-rollout]').length === 0;").await;
+    browser.run("location.hash = '#rollout=checkout';").await.unwrap();
+    browser.wait_until("no rollout", "return document.body.innerText.includes('not found');").await;
 
     let strategy = "{canary: {steps: [{setWeight: 10, pause: 3}, {setWeight: 50}], soakSeconds: 1}}";
     apply(&playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, strategy)).await;
@@ -51,7 +54,7 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     browser
         .wait_until(
             "prod-eu-west as unreachable",
-            &format!("{row} return row.dataset.stale === 'true' && row.textContent.includes('unreachable');"),
+            &format!("{row} return row.dataset.stale === 'true' && row.textContent.includes('Unreachable');"),
         )
         .await;
     let others = "return document.querySelectorAll('tr[data-member][data-stale=\"false\"]').length === 2;";
@@ -60,14 +63,10 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     browser.wait_until("prod-eu-west as reachable", &format!("{row} return row.dataset.stale === 'false';")).await;
 
     assert_eq!(browser.run("return window.loadedOnce === true;").await.unwrap(), json!(true), "the page was reloaded");
-    browser.run("location.hash = '#filter=eu-west';").await.unwrap();
-    browser
-        .wait_until(
-            "only the member in the URL filter",
-            "return document.querySelectorAll('tr[data-member]').length === 1;",
-        )
-        .await;
-    grid_cell_reflects_every_state_change(&browser).await;
+    url_keeps_the_view(&browser).await;
+    confirm_action(&browser, "Rollback", "the demo's buttons work").await;
+    let grid = "return document.querySelector('#groups canvas').ariaLabel.endsWith('1 rolled back');";
+    browser.wait_until("the rollback in the grid", grid).await;
     let heading = browser.page.find(Locator::Css("h1")).await.unwrap().text().await.unwrap();
     assert_eq!(heading, "playground");
     playground.kill_part("controller-1").await.unwrap();
@@ -76,19 +75,39 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     stop_fleet(playground).await;
 }
 
-/// The grid is redrawn only when its appearance would change. Checks that every transition between two member states
-/// redraws it.
-async fn grid_cell_reflects_every_state_change(browser: &Browser) {
-    let script = "const [done] = arguments;
-        import('./fleet.js').then(({drawFleet}) => {
-            const label = (tone) => {
-                drawFleet([{name: 'm', entry: {data: {}}, status: {worst: {tone}}}], {version: -2});
-                return document.querySelector('#groups canvas').getAttribute('aria-label');
-            };
-            const tones = ['good', 'busy', 'neutral', 'bad'];
-            done(tones.flatMap((from) => tones.filter((to) => from !== to && label(from) === label(to)).map((to) => [from, to])));
-        }).catch((error) => done(String(error)));";
-    assert_eq!(browser.page.execute_async(script, vec![]).await.unwrap(), json!([]));
+/// Searches, follows links through every page, and returns to the search with the back button.
+async fn url_keeps_the_view(browser: &Browser) {
+    let shows = async |page: &str, rows: usize, text: &str| {
+        let script = format!(
+            "return document.body.dataset.page === '{page}' && document.querySelectorAll('#table tbody tr').length === {rows}
+                && document.getElementById('table').textContent.includes('{text}');"
+        );
+        browser.wait_until(&format!("{text} in {rows} rows of the {page} page"), &script).await;
+    };
+    browser.page.find(Locator::Id("search")).await.unwrap().send_keys("eu-west").await.unwrap();
+    shows("rollout", 1, "prod-eu-west").await;
+    let links = [
+        ("tr[data-member] a", "cluster", V2),
+        ("#tab-rollouts", "rollouts", "Succeeded"),
+        ("#tab-matrix", "matrix", "v2"),
+        ("a.cell", "rollout", "prod-ap-south"),
+    ];
+    for (link, page, text) in links {
+        click(browser, link).await;
+        shows(page, 1, text).await;
+    }
+    for _ in links {
+        browser.page.back().await.unwrap();
+    }
+    shows("rollout", 1, "prod-eu-west").await;
+    browser.page.refresh().await.unwrap();
+    shows("rollout", 1, "prod-eu-west").await;
+    assert_eq!(browser.run("return document.getElementById('search').value;").await.unwrap(), json!("eu-west"));
+}
+
+async fn click(browser: &Browser, selector: &str) {
+    let script = format!("const link = document.querySelector('{selector}'); link?.click(); return link !== null;");
+    browser.wait_until(selector, &script).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +120,7 @@ async fn dashboard_login_shows_only_permitted_actions() {
     apply(&playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, strategy)).await;
     wait_for_reason(&playground, "checkout", "Approval").await;
     let browser = Browser::open(dir.path()).await;
-    browser.page.goto(&playground.state().dashboard.unwrap()).await.unwrap();
+    browser.page.goto(&format!("{}#rollout=checkout", playground.state().dashboard.unwrap())).await.unwrap();
     let token = async |name| accounts::token(&kubectl, name).await;
 
     browser.log_in("invalid-token").await;
@@ -155,7 +174,12 @@ async fn stage_is_shown_and_run_rolls_back_after_success(browser: &Browser) {
     let stage = card_script("card.querySelector('[data-stage=prod]')?.dataset.state === 'done'");
     browser.wait_until("the stage as succeeded", &stage).await;
     let row = "document.querySelector('tr[data-member]')";
-    browser.wait_until("the member's stage", &format!("return {row}.textContent.includes('stage prod');")).await;
+    browser
+        .wait_until(
+            "the member's stage",
+            &format!("return {row}.querySelector('[data-label=Stage]').textContent === 'prod';"),
+        )
+        .await;
     assert!(confirm_action(browser, "Rollback", "memory leak").await.starts_with("Rolls back revision"));
     let rolled_back = format!("card.dataset.phase === 'RolledBack' && {row}.dataset.image !== '{V2}'");
     browser.wait_until("the rollback after success", &card_script(&rolled_back)).await;
@@ -180,14 +204,16 @@ async fn confirm_action(browser: &Browser, button: &str, reason: &str) -> String
 }
 
 async fn user_sees_only_permitted_rollouts(playground: &Playground, browser: &Browser) {
+    browser.wait_until("the denial", "return document.body.innerText.includes('cannot view the requested');").await;
+    click(browser, "#tab-rollouts").await;
     browser.wait_until("a live connection", "return document.body.dataset.connection === 'live';").await;
     let basket = "workload: {kind: Deployment, namespace: shop, name: basket, images: {app: basket}}";
     let strategy = "{canary: {steps: [{setWeight: 100}]}}";
     apply(playground, &rollout_of("basket", "clusterSelector: {matchLabels: {env: prod}}", basket, strategy)).await;
     browser
         .wait_until(
-            "the member of the visible rollout",
-            "return document.querySelector('tr[data-member]')?.textContent.includes('shop/basket') === true;",
+            "the visible rollout",
+            "return document.querySelector('tr[data-rollout]')?.textContent.includes('shop/basket') === true;",
         )
         .await;
     let cards =
@@ -196,10 +222,14 @@ async fn user_sees_only_permitted_rollouts(playground: &Playground, browser: &Br
     assert_eq!(browser.run("return document.body.textContent.includes('checkout');").await.unwrap(), json!(false));
     let uid = playground.kubectl().ok(&["get", "csro", "checkout", "-o=jsonpath={.metadata.uid}"]).await.unwrap();
     let run = format!("runs/{uid}/1");
-    let filtered = [("rollouts", 200), ("clusters", 200), ("runs", 200), ("rollouts/basket/history", 200)];
-    for (path, status) in
-        filtered.into_iter().chain([(run.as_str(), 404), ("rollouts/checkout/history", 403), ("decisions", 403)])
-    {
+    let filtered =
+        [("rollouts", 200), ("matrix", 200), ("clusters", 200), ("runs", 200), ("rollouts/basket/history", 200)];
+    for (path, status) in filtered.into_iter().chain([
+        (run.as_str(), 404),
+        ("rollouts/checkout/history", 403),
+        ("rollouts/checkout", 403),
+        ("decisions", 403),
+    ]) {
         let script = format!(
             "return fetch('api/v1/{path}').then(async (response) => [response.status, (await response.text()).includes('checkout')]);"
         );

@@ -66,7 +66,7 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     let url = controllers::dashboard_url(&playground);
     eventually("the rollout to be deleted", || async {
         let remaining = reqwest::get(format!("{url}/api/v1/rollouts")).await?.text().await?;
-        Ok(if remaining == "[]" { Ok(()) } else { Err(remaining) })
+        Ok(if !remaining.contains("checkout") { Ok(()) } else { Err(remaining) })
     })
     .await;
     let runs: RunList =
@@ -96,18 +96,24 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
     let browser = Browser::open_with(dir, theme).await;
     let url = playground.state().dashboard.unwrap();
     browser.page.goto(&url).await.unwrap();
-    browser.wait_until("the fleet", "return document.querySelectorAll('#groups canvas').length > 0;").await;
+    browser.wait_until("the first view", "return document.body.dataset.ready === 'true';").await;
     browser.page.find(Locator::Css("#history summary")).await.unwrap().click().await.unwrap();
     browser.wait_until("both runs", "return document.querySelectorAll('#history-runs a').length === 2;").await;
     let name = format!("{theme:?}").to_lowercase();
     for (width, device) in [(1280, "wide"), (390, "phone")] {
         browser.page.set_window_size(width, 900).await.unwrap();
-        browser.page.goto(&url).await.unwrap();
-        browser
-            .wait_until("the rollout", "return document.querySelector('[data-rollout] .card-foot a') !== null;")
-            .await;
-        violations.extend(browser.accessibility_violations(&format!("the fleet, {name}, {device}")).await);
-        browser.save_screenshot(&format!("fleet-{name}-{device}")).await;
+        for (page, fragment) in [
+            ("rollouts", String::new()),
+            ("matrix", "view=matrix".to_owned()),
+            ("rollout", "rollout=checkout".to_owned()),
+            ("clusters", "view=clusters".to_owned()),
+            ("cluster", format!("cluster={}", playground.member_names()[0])),
+        ] {
+            browser.page.goto(&format!("{url}#{fragment}")).await.unwrap();
+            browser.wait_until(page, &format!("return document.body.dataset.page === '{page}';")).await;
+            violations.extend(browser.accessibility_violations(&format!("{page}, {name}, {device}")).await);
+            browser.save_screenshot(&format!("{page}-{name}-{device}")).await;
+        }
         browser.page.goto(&format!("{url}#run={uid}/2")).await.unwrap();
         let is_rendered = "return document.getElementById('run').dataset.outcome === 'RolledBack'
             && document.querySelectorAll('figure[data-metric=\"success-rate\"] canvas').length > 0

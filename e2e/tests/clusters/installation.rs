@@ -100,7 +100,7 @@ async fn local_dashboard_acts_as_current_user(fleet: &InstalledFleet) {
     assert!(get("/").await.unwrap().text().await.unwrap().contains("<title>ClusterRollout</title>"));
     assert!(get("/api/v1/rollouts").await.unwrap().text().await.unwrap().contains("\"first\""));
     assert_eq!(get("/api/v1/me").await.unwrap().text().await.unwrap(), r#"{"user":"admin"}"#);
-    let mut events = get("/api/v1/events").await.unwrap();
+    let mut events = get("/api/v1/rollouts?watch=true").await.unwrap();
     assert!(events.chunk().await.unwrap().is_some(), "the event stream is proxied too");
     for (button, paused) in [("Pause", "true"), ("Continue", "false")] {
         let body = serde_json::json!({"rollout": "first", "button": button, "run": 1, "step": 2});

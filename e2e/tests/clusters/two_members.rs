@@ -158,6 +158,7 @@ async fn agent_enforces_workload_without_controllers(playground: &Playground) {
     let url = controllers::dashboard_url(playground);
     eventually("the rollout from the store", || async {
         let rollouts: serde_json::Value = reqwest::get(format!("{url}/api/v1/rollouts")).await?.json().await?;
+        let rollouts = &rollouts["items"];
         let found = rollouts[0]["name"] == "fragment" && rollouts[0]["phase"] == "Succeeded";
         Ok(if found && rollouts[0]["counts"]["healthy"] == 2 { Ok(()) } else { Err(rollouts.to_string()) })
     })

@@ -91,8 +91,6 @@ pub(crate) struct HeartbeatLog {
     expiry: BTreeSet<(Instant, String)>,
     /// Members with a heartbeat that has not been forwarded to the leader yet.
     unforwarded: BTreeSet<String>,
-    /// Members with a heartbeat, on any replica, that has not been sent to dashboards yet.
-    unpublished: BTreeSet<String>,
 }
 
 impl HeartbeatLog {
@@ -117,7 +115,6 @@ impl HeartbeatLog {
             self.expiry.remove(&(before + UNREACHABLE_AFTER, member.to_owned()));
         }
         self.last_seen.insert(member.to_owned(), at);
-        self.unpublished.insert(member.to_owned());
         self.expiry.insert((at + UNREACHABLE_AFTER, member.to_owned()));
         let is_expired = |last_seen| now.duration_since(last_seen) >= UNREACHABLE_AFTER;
         before.is_none_or(is_expired) && !is_expired(at)
@@ -133,13 +130,6 @@ impl HeartbeatLog {
     pub fn take_unforwarded(&mut self, now: Instant) -> Vec<(String, Duration)> {
         let unforwarded = std::mem::take(&mut self.unforwarded);
         self.with_ages(unforwarded, now).collect()
-    }
-
-    /// Returns the heartbeats not yet sent to dashboards, with their ages. Another replica may have received them some
-    /// time earlier.
-    pub fn take_unpublished(&mut self, now: Instant) -> Vec<(String, Duration)> {
-        let unpublished = std::mem::take(&mut self.unpublished);
-        self.with_ages(unpublished, now).collect()
     }
 
     fn with_ages(&self, members: BTreeSet<String>, now: Instant) -> impl Iterator<Item = (String, Duration)> {
@@ -187,7 +177,6 @@ impl HeartbeatLog {
             self.expiry.remove(&(last_seen + UNREACHABLE_AFTER, member.to_owned()));
         }
         self.unforwarded.remove(member);
-        self.unpublished.remove(member);
     }
 }
 
@@ -224,17 +213,6 @@ mod tests {
             "a late forwarded heartbeat leaves the member unreachable"
         );
         assert!(heartbeats.record_heartbeat("m", at(30), at(30)));
-    }
-
-    #[test]
-    fn late_forwarded_heartbeat_is_published() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        let mut heartbeats = HeartbeatLog::default();
-        assert!(heartbeats.take_unpublished(at(4)).is_empty());
-        heartbeats.record_heartbeat("m", at(2), at(5));
-        assert_eq!(heartbeats.take_unpublished(at(5)), [("m".to_owned(), Duration::from_secs(3))]);
-        assert!(heartbeats.take_unpublished(at(6)).is_empty());
     }
 
     #[test]

@@ -199,7 +199,6 @@ pub async fn serve(config: Config, config_path: PathBuf, shutdown: CancellationT
     let forwarder = heartbeats::Forwarder::new(&context, peer_client);
     tasks.spawn(forwarder.run(context.id.clone(), store.leadership(), stop.clone()));
     tasks.spawn(status::events(context.id.clone(), kube_client, event_receiver, stop.clone()));
-    tasks.spawn(Arc::clone(&dashboard_view).run(stop.clone()));
     let failures = metrics.config_reload_failures.clone();
     let settings = Arc::clone(&caches.settings);
     tasks.spawn(reload::run(settings, Arc::clone(sources), failures, config_path, config, stop.clone()));

@@ -7,8 +7,8 @@
 pub(crate) mod alerts;
 #[cfg(test)]
 mod api_test;
-mod events;
 mod history;
+mod pages;
 mod plan;
 mod runs;
 mod user_limits;
@@ -20,7 +20,7 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use axum::routing::get;
-use axum::{Extension, Json, Router, middleware};
+use axum::{Json, Router, middleware};
 use crds::{DecisionRecord, Leader};
 use mtls::{BodyLimiter, BodyLimits, buffer_body};
 use serde::Deserialize;
@@ -38,9 +38,9 @@ use crate::config::DashboardAccess;
 use crate::config::remote::Secrets;
 use crate::context::Context;
 use crate::delivery::manifests::PayloadCache;
-use crate::server::view::{ClusterView, DashboardView, RolloutView};
+use crate::server::view::DashboardView;
 use crate::status::history::{older_decisions, recent_decisions};
-use events::EventStreams;
+use pages::EventStreams;
 use user_limits::{UserLimits, limit_fetches, limit_user};
 
 /// Default and maximum number of decisions per response.
@@ -101,15 +101,17 @@ pub(crate) fn router(
     };
     let routes = Router::new()
         .route("/api/v1/leader", get(get_leader))
-        .route("/api/v1/rollouts", get(list_rollouts))
+        .route("/api/v1/rollouts", get(pages::list_rollouts))
+        .route("/api/v1/rollouts/{name}", get(pages::get_rollout))
         .route("/api/v1/rollouts/{name}/history", get(history::get_history))
         .route("/api/v1/rollouts/{name}/payloads/{revision}", get(history::get_payload))
-        .route("/api/v1/clusters", get(list_clusters))
+        .route("/api/v1/clusters", get(pages::list_clusters))
+        .route("/api/v1/clusters/{cluster}", get(pages::get_cluster))
+        .route("/api/v1/matrix", get(pages::get_matrix))
         .route("/api/v1/decisions", get(list_decisions))
         .route("/api/v1/decisions/replay", get(list_replayable_decisions))
         .route("/api/v1/runs", get(runs::list_runs))
         .route("/api/v1/runs/{uid}/{run}", get(runs::get_run))
-        .route("/api/v1/events", get(events::serve))
         .merge(dashboard::router())
         .with_state(state)
         .route("/api/v1/plan", plan_route)
@@ -155,24 +157,6 @@ async fn select_limits(State(limiters): State<BodyLimiters>, mut request: Reques
 
 async fn get_leader(State(EventStreams { view, .. }): State<EventStreams>) -> Json<Leader> {
     Json(view.leader())
-}
-
-async fn list_rollouts(
-    State(EventStreams { view, .. }): State<EventStreams>,
-    Extension(visibility): Extension<Visibility>,
-) -> Json<Vec<RolloutView>> {
-    Json(view.rollouts().into_iter().filter(|rollout| visibility.includes(&rollout.name)).collect())
-}
-
-async fn list_clusters(
-    State(EventStreams { view, .. }): State<EventStreams>,
-    Extension(visibility): Extension<Visibility>,
-) -> Json<Vec<ClusterView>> {
-    let all_clusters = view.clusters();
-    Json(match visibility {
-        Visibility::All => all_clusters,
-        Visibility::Only(names) => all_clusters.iter().filter_map(|cluster| cluster.filtered(&names)).collect(),
-    })
 }
 
 #[derive(Deserialize)]

@@ -13,15 +13,20 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
 /// Path, content type and contents of each file. `vendor` holds the uPlot charting library and its license.
-const FILES: [(&str, &str, &str); 12] = [
+const FILES: [(&str, &str, &str); 17] = [
     ("/", HTML, include_str!("dashboard/index.html")),
+    ("/actions.js", SCRIPT, include_str!("dashboard/actions.js")),
     ("/app.js", SCRIPT, include_str!("dashboard/app.js")),
     ("/chart.js", SCRIPT, include_str!("dashboard/chart.js")),
     ("/common.js", SCRIPT, include_str!("dashboard/common.js")),
     ("/fleet.js", SCRIPT, include_str!("dashboard/fleet.js")),
     ("/history.js", SCRIPT, include_str!("dashboard/history.js")),
     ("/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
+    ("/pages.js", SCRIPT, include_str!("dashboard/pages.js")),
+    ("/rollout.js", SCRIPT, include_str!("dashboard/rollout.js")),
     ("/run.js", SCRIPT, include_str!("dashboard/run.js")),
+    ("/states.js", SCRIPT, include_str!("dashboard/states.js")),
+    ("/stream.js", SCRIPT, include_str!("dashboard/stream.js")),
     ("/style.css", STYLE, include_str!("dashboard/style.css")),
     ("/vendor/uPlot.iife.min.js", SCRIPT, include_str!("dashboard/vendor/uPlot.iife.min.js")),
     ("/vendor/uPlot.min.css", STYLE, include_str!("dashboard/vendor/uPlot.min.css")),

@@ -1,122 +1,104 @@
-//! The dashboard view: rollouts and members as shown to users, and a stream of changes to them.
+//! The pages of the dashboard, computed on demand from the caches of any replica (ADR 63).
 //!
-//! Every replica computes the view from committed state.
+//! Nothing runs without a client. Clients that watch the same page share one [`Feed`], and all pages share one thread
+//! and a time budget.
 
-pub(crate) mod filter;
-pub(crate) mod types;
-pub(crate) mod update;
+mod index;
+mod pages;
+mod placement;
+mod query;
+mod types;
+mod update;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crds::Leader;
-use parking_lot::{Mutex, MutexGuard};
-use rollout_core::{Map, MemberInfo};
-use serde::Serialize;
+use futures::{Stream, StreamExt as _};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
 use store::Leadership;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-pub(crate) use filter::filtered_updates;
-pub(crate) use types::{ClusterView, RolloutView};
+pub(crate) use query::{PageKind, PageQuery, PageRequest};
 pub(crate) use update::{GZIP_HEADER, Update};
 
-use crate::cache::bus::DirtySet;
-use crate::cache::{self, Caches};
+use crate::cache::Caches;
 use crate::common::clock;
+use crate::common::fair_pool::{NamedSemaphores, run_blocking};
+use index::Index;
+use pages::NotFound;
 
-/// Debounce interval for changes.
-const DEBOUNCE: Duration = Duration::from_millis(100);
-/// Interval between `time` events, which let a client distinguish an idle controller from a dead one.
-const TIME_EVENT_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of updates a client may lag behind before it is sent a new snapshot.
-const UPDATE_BUFFER: usize = 1_024;
-/// Interval between full recomputations, which correct the view if a change notification was lost.
-///
-/// Changes that are caused by time passing do not rely on this interval. The leader commits a decision for them, which
-/// produces a notification.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval at which a watched page is checked for changes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum interval between `time` events, which let a client distinguish a busy controller from a dead one.
+const TIME_EVENT_INTERVAL: Duration = Duration::from_millis(1_500);
+/// Computing pages takes at most one part in this many of one thread's time.
+const TIME_SHARE: u32 = 5;
+/// Computation time that is available without a delay after a quiet period. Enough for the first view of a large fleet.
+const BURST: Duration = Duration::from_secs(1);
 
-/// The complete view at one point in time.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Snapshot<'a> {
-    /// Milliseconds since the Unix epoch, by the controller's clock.
-    now: i64,
-    /// Name of the fleet.
-    fleet: &'a str,
-    leader: Leader,
-    clusters: Vec<&'a ClusterView>,
-    rollouts: Vec<&'a RolloutView>,
-}
-
-#[derive(Default)]
-struct Views {
-    clusters: BTreeMap<String, ClusterView>,
-    rollouts: BTreeMap<String, RolloutView>,
-    /// The latest snapshot of each rollout that has stages, by name, for looking up the stage of a member.
-    staged: BTreeMap<String, cache::Snapshot>,
-    leader: Option<Leader>,
-}
-
-/// A continuously updated view of all rollouts and members.
+/// Computes pages and keeps the watched ones up to date.
 pub(crate) struct DashboardView {
     caches: Arc<Caches>,
     leadership: watch::Receiver<Leadership>,
     fleet: String,
-    views: Mutex<Views>,
-    updates: broadcast::Sender<Update>,
+    worker: Arc<tokio::sync::Mutex<(Index, TimeBudget)>>,
+    /// Makes users take turns.
+    turns: NamedSemaphores<(Priority, String)>,
+    /// Admits one refresh at a time, so that a first view waits for at most one.
+    refreshes: Semaphore,
+    feeds: Mutex<HashMap<PageRequest, Weak<Feed>>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Priority {
+    FirstView,
+    Refresh,
+}
+
+/// A token bucket of computation time.
+struct TimeBudget {
+    full_at: Instant,
+}
+
+impl TimeBudget {
+    fn charge(&mut self, started: Instant, elapsed: Duration) {
+        self.full_at = self.full_at.max(started) + elapsed * TIME_SHARE;
+    }
+
+    fn delay(&self, now: Instant) -> Duration {
+        self.full_at.saturating_duration_since(now + BURST * TIME_SHARE)
+    }
+}
+
+/// The latest content of a watched page. The task that refreshes it ends when the last receiver is dropped.
+type Feed = watch::Receiver<Option<Frame>>;
+
+#[derive(Clone)]
+struct Frame {
+    update: Update,
+    /// The members whose heartbeat ages the page shows.
+    members: Arc<[String]>,
+    /// See [`Index::generation_of`].
+    generation: u64,
+    checked_at: Instant,
 }
 
 impl DashboardView {
     pub fn new(caches: Arc<Caches>, leadership: watch::Receiver<Leadership>, fleet: String) -> Arc<Self> {
+        let worker = (Index::new(Arc::clone(&caches)), TimeBudget { full_at: Instant::now() });
         Arc::new(Self {
             caches,
             leadership,
             fleet,
-            views: Mutex::default(),
-            updates: broadcast::Sender::new(UPDATE_BUFFER),
+            worker: Arc::new(worker.into()),
+            turns: NamedSemaphores::new(1),
+            refreshes: Semaphore::new(1),
+            feeds: Mutex::default(),
         })
-    }
-
-    /// Keeps the view up to date until `stop` is canceled.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = self.watch_changes() => {}
-        }
-    }
-
-    /// Returns a snapshot and a receiver for all later updates.
-    pub fn subscribe(&self) -> (Update, broadcast::Receiver<Update>) {
-        // Subscribe while holding the lock, so that each change is either in the snapshot or in the stream, and never
-        // in both.
-        let views = self.views();
-        let receiver = self.updates.subscribe();
-        (self.snapshot(&views), receiver)
-    }
-
-    /// Returns all rollouts.
-    pub fn rollouts(&self) -> Vec<RolloutView> {
-        self.views().rollouts.values().cloned().collect()
-    }
-
-    /// Returns all members.
-    pub fn clusters(&self) -> Vec<ClusterView> {
-        self.clusters_with_ages(&self.views())
-    }
-
-    /// Returns all members with their heartbeat ages. Lock order: views, then heartbeats.
-    fn clusters_with_ages(&self, views: &Views) -> Vec<ClusterView> {
-        let now = Instant::now();
-        let heartbeats = self.caches.liveness.lock();
-        views
-            .clusters
-            .values()
-            .map(|cluster| cluster.with_heartbeat_age(heartbeats.heartbeat_age(&cluster.name, now)))
-            .collect()
     }
 
     /// Returns the current leader and its term.
@@ -126,202 +108,120 @@ impl DashboardView {
         Leader { id: leadership.leader, term }
     }
 
-    async fn watch_changes(&self) {
-        let mut changes = self.caches.bus.subscribe();
-        let (mut next_time_event, mut next_resync) = (Instant::now(), Instant::now());
-        loop {
-            let dirty = changes.next(DEBOUNCE, Some(next_time_event.min(next_resync))).await;
-            let now = Instant::now();
-            let resync = next_resync <= now;
-            if resync {
-                next_resync = now + RESYNC_INTERVAL;
-            }
-            self.refresh(dirty, resync);
-            if next_time_event <= now {
-                next_time_event = now + TIME_EVENT_INTERVAL;
-                self.publish_time();
-            }
-        }
+    /// Returns a page. `user` is empty for a request without a token.
+    pub async fn get(&self, request: PageRequest, user: &str) -> Result<Value, NotFound> {
+        let mut page = self.compute(Priority::FirstView, user, move |index| pages::render(index, &request)).await?;
+        page.body["heartbeatAgeMillis"] = json!(self.heartbeat_ages(&page.members));
+        Ok(page.body)
     }
 
-    fn refresh(&self, dirty: DirtySet, resync: bool) {
-        let DirtySet {
-            everything,
-            mut rollouts,
-            assignments,
-            members,
-            workloads,
-            claims,
-            dependencies,
-            alerts: _,
-            leader: _,
-        } = dirty;
-        rollouts.extend(self.caches.hub.rollouts_overlapping(&claims));
-        rollouts.extend(self.caches.hub.read().dependents(&dependencies));
-        let (all_rollouts, all_members) = (everything || resync || !members.is_empty(), everything || resync);
-        let workload_members: BTreeSet<String> =
-            workloads.into_iter().chain(assignments.into_iter().map(|(member, _)| member)).collect();
-        if !(all_rollouts || all_members) && rollouts.is_empty() && workload_members.is_empty() {
-            return self.publish_leader();
+    /// Returns a `page` event now and whenever the page changes, with `time` events in between. A slow client skips
+    /// versions of the page.
+    pub fn watch(self: Arc<Self>, request: PageRequest, user: String) -> impl Stream<Item = Update> {
+        let feed = self.feed(request, user);
+        let mut receiver = Feed::clone(&feed);
+        if receiver.borrow().is_some() {
+            receiver.mark_changed();
         }
-        let member_info = self.caches.member_facts();
-        let uids = if all_rollouts { self.caches.hub.read().rollout_uids().cloned().collect() } else { rollouts };
-        let names = if all_members {
-            member_info.keys().chain(self.views().clusters.keys()).cloned().collect()
-        } else {
-            members.into_iter().chain(workload_members).collect()
-        };
-        let mut views = self.views();
-        self.refresh_rollouts(&mut views, &uids, &member_info);
-        self.refresh_clusters(&mut views, &names, &member_info);
-        drop(views);
-        self.publish_leader();
+        let frames = futures::stream::unfold((receiver, feed), |(mut receiver, feed)| async move {
+            tokio::time::timeout(TIME_EVENT_INTERVAL, receiver.changed()).await.unwrap_or(Ok(())).ok()?;
+            let frame = receiver.borrow_and_update().clone();
+            Some((frame, (receiver, feed)))
+        });
+        let mut sent = None;
+        frames.flat_map(move |frame| {
+            let time = self.time_event(frame.as_ref());
+            let page = frame.map(|frame| frame.update);
+            let page = page.filter(|page| sent.replace(page.uncompressed()) != Some(page.uncompressed()));
+            futures::stream::iter(std::iter::once(time).chain(page))
+        })
     }
 
-    fn refresh_rollouts(&self, views: &mut Views, uids: &BTreeSet<String>, member_info: &Map<MemberInfo>) {
-        for uid in uids {
-            let object = self.caches.hub.read().rollout_by_uid(uid).cloned();
-            let Some(object) = object else { continue };
-            let Some(summary) = self.caches.summary(uid, member_info) else { continue };
-            let view = RolloutView::of(
-                &object,
-                self.caches.mirror.read().rollout(uid).and_then(|stored| stored.state.run()),
-                summary,
-            );
-            if view.stages.is_empty() {
-                views.staged.remove(&view.name);
-            } else if let Some(snapshot) = self.caches.catch_panic(uid, || self.caches.snapshot(uid, member_info)) {
-                views.staged.insert(view.name.clone(), snapshot);
-            }
-            if views.rollouts.get(&view.name) != Some(&view) {
-                self.publish("rollout", &view);
-                views.rollouts.insert(view.name.clone(), view);
-            }
-        }
-        let current_names: BTreeSet<String> = self.caches.hub.read().rollouts().map(|(name, _)| name.clone()).collect();
-        let removed: Vec<String> =
-            views.rollouts.keys().filter(|name| !current_names.contains(*name)).cloned().collect();
-        for name in removed {
-            views.rollouts.remove(&name);
-            views.staged.remove(&name);
-            self.publish("rollout-removed", &RemovalEvent { name });
-        }
-    }
-
-    fn refresh_clusters(&self, views: &mut Views, names: &BTreeSet<String>, member_info: &Map<MemberInfo>) {
-        let now = Instant::now();
-        for name in names {
-            let Some(member_info) = member_info.get(name) else {
-                if views.clusters.remove(name).is_some() {
-                    self.publish("cluster-removed", &RemovalEvent { name: name.clone() });
+    fn feed(self: &Arc<Self>, request: PageRequest, user: String) -> Arc<Feed> {
+        let mut feeds = self.feeds.lock();
+        feeds.retain(|_, feed| feed.strong_count() > 0);
+        feeds.get(&request).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let (sender, receiver) = watch::channel(None);
+            let (feed, view) = (Arc::new(receiver), Arc::clone(self));
+            feeds.insert(request.clone(), Arc::downgrade(&feed));
+            // A separate task, because a stream whose client stops reading is not polled and would keep its turn.
+            tokio::spawn(async move {
+                tokio::select! {
+                    () = sender.closed() => {}
+                    () = view.refresh_feed(&sender, &request, &user) => {}
                 }
-                continue;
-            };
-            let age = self.caches.liveness.lock().heartbeat_age(name, now);
-            let view = ClusterView::of(name, member_info, &self.caches.mirror.read(), |rollout| {
-                views.staged.get(rollout).map(|snapshot| snapshot.state.stage_of(name, &snapshot.inputs).to_owned())
             });
-            if views.clusters.get(name) != Some(&view) {
-                self.publish("cluster", &view.with_heartbeat_age(age));
-                views.clusters.insert(name.clone(), view);
-            }
+            feed
+        })
+    }
+
+    async fn refresh_feed(&self, sender: &watch::Sender<Option<Frame>>, request: &PageRequest, user: &str) {
+        loop {
+            let (previous, request) = (sender.borrow().clone(), request.clone());
+            let priority = if previous.is_some() { Priority::Refresh } else { Priority::FirstView };
+            let frame = self.compute(priority, user, move |index| next_frame(index, &request, previous)).await;
+            sender.send_replace(Some(frame));
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     }
 
-    fn publish_leader(&self) {
-        let leader = self.leader();
-        let mut views = self.views();
-        if views.leader.as_ref() != Some(&leader) {
-            self.publish("leader", &leader);
-            views.leader = Some(leader);
+    /// Runs `job` on a blocking thread with a current index, in the user's turn and within the time budget.
+    async fn compute<T: Send + 'static>(
+        &self,
+        priority: Priority,
+        user: &str,
+        job: impl FnOnce(&mut Index) -> T + Send + 'static,
+    ) -> T {
+        // The semaphores are never closed.
+        let _turn = self.turns.get(&(priority, user.to_owned())).acquire_owned().await;
+        let _refresh = if priority == Priority::Refresh { self.refreshes.acquire().await.ok() } else { None };
+        let mut worker = Arc::clone(&self.worker).lock_owned().await;
+        let delay = worker.1.delay(Instant::now());
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
         }
+        run_blocking(move || {
+            let ((index, budget), started) = (&mut *worker, Instant::now());
+            index.apply_changes();
+            let result = job(index);
+            budget.charge(started, started.elapsed());
+            result
+        })
+        .await
     }
 
-    /// Publishes the current time and the heartbeat ages of members seen since the last `time` event. Clients
-    /// extrapolate the other ages.
-    fn publish_time(&self) {
-        let recent_heartbeats = self.caches.liveness.lock().take_unpublished(Instant::now());
-        let ages = recent_heartbeats.into_iter().map(|(name, age)| (name, clock::millis(age))).collect();
-        self.publish(
-            "time",
-            &TimeEvent { now: clock::now_millis(), leader: self.leader(), heartbeat_age_millis: ages },
-        );
+    /// Returns the values that change constantly. They are kept out of pages, so that a heartbeat changes no page.
+    fn time_event(&self, frame: Option<&Frame>) -> Update {
+        let data = json!({
+            "now": clock::now_millis(),
+            "fleet": self.fleet,
+            "leader": self.leader(),
+            "pageAgeMillis": frame.map(|frame| clock::millis(frame.checked_at.elapsed())),
+            "heartbeatAgeMillis": frame.map(|frame| self.heartbeat_ages(&frame.members)),
+        });
+        Update::new("time", &data)
     }
 
-    fn snapshot(&self, views: &Views) -> Update {
-        let clusters = self.clusters_with_ages(views);
-        let snapshot = Snapshot {
-            now: clock::now_millis(),
-            fleet: &self.fleet,
-            leader: self.leader(),
-            clusters: clusters.iter().collect(),
-            rollouts: views.rollouts.values().collect(),
-        };
-        Update::new("snapshot", &snapshot)
-    }
-
-    fn publish<T: Serialize>(&self, name: &'static str, data: &T) {
-        if self.updates.receiver_count() > 0 {
-            // Sending fails only if there are no subscribers.
-            let _ = self.updates.send(Update::new(name, data));
-        }
-    }
-
-    fn views(&self) -> MutexGuard<'_, Views> {
-        self.views.lock()
+    fn heartbeat_ages<'a>(&self, members: &'a [String]) -> BTreeMap<&'a String, u64> {
+        let (now, heartbeats) = (Instant::now(), self.caches.liveness.lock());
+        members.iter().filter_map(|name| Some((name, clock::millis(heartbeats.heartbeat_age(name, now)?)))).collect()
     }
 }
 
-#[derive(Serialize)]
-struct RemovalEvent {
-    name: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct TimeEvent {
-    now: i64,
-    leader: Leader,
-    heartbeat_age_millis: BTreeMap<String, u64>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cache::liveness::UNREACHABLE_AFTER;
-    use crate::testing::environment::{caches, member_names};
-
-    /// Returns the names of the events that a client receives after `change`, on a hub with three members.
-    fn events_after(change: impl FnOnce(&Caches), resync: bool) -> Vec<String> {
-        let caches = caches(&member_names(3));
-        caches.begin_term();
-        let view = DashboardView::new(Arc::clone(&caches), watch::Sender::default().subscribe(), "fleet".to_owned());
-        let mut changes = caches.bus.subscribe();
-        view.refresh(changes.take_dirty(), false);
-        let (_, mut client) = view.subscribe();
-        change(&caches);
-        view.refresh(if resync { DirtySet::default() } else { changes.take_dirty() }, resync);
-        let events = std::iter::from_fn(|| client.try_recv().ok()).map(|update| update.uncompressed());
-        events.filter_map(|text| String::from_utf8_lossy(&text).split_whitespace().nth(1).map(str::to_owned)).collect()
+fn next_frame(index: &mut Index, request: &PageRequest, previous: Option<Frame>) -> Frame {
+    let (generation, checked_at) = (index.generation_of(&request.kind), Instant::now());
+    if let Some(previous) = previous.filter(|previous| previous.generation == generation) {
+        return Frame { checked_at, ..previous };
     }
-
-    #[test]
-    fn only_the_changed_member_is_published_even_after_a_lost_notification() {
-        for resync in [false, true] {
-            assert_eq!(events_after(|_| {}, resync), [""; 0]);
-            assert_eq!(events_after(|caches| caches.liveness.record_local_heartbeat("m001"), resync), ["cluster"]);
-            let remove = |caches: &Caches| caches.hub.update(|hub| hub.remove_member("m001"));
-            assert_eq!(events_after(remove, resync), ["cluster-removed"]);
-        }
-    }
-
-    #[test]
-    fn dashboard_and_controller_use_the_same_unreachable_threshold() {
-        let page = include_str!("dashboard/app.js");
-        let millis = UNREACHABLE_AFTER.as_millis();
-        let expected = format!("UNREACHABLE_AFTER_MILLIS = {}_{:03};", millis / 1000, millis % 1000);
-        assert!(page.contains(&expected), "{expected}");
-    }
+    let (body, members) = match pages::render(index, request) {
+        Ok(page) => (page.body, page.members),
+        // The stream stays open, because the object may be created later.
+        Err(error) => (json!({"error": error.to_string()}), Vec::new()),
+    };
+    let update = Update::new("page", &body);
+    // Compress here, where it counts toward the time budget.
+    update.compressed();
+    Frame { update, members: members.into(), generation, checked_at }
 }
 
 #[cfg(test)]

@@ -39,16 +39,16 @@ impl DecisionLog {
 
 /// Returns the latest decisions of the rollout that currently has this name, from the first controller that responds.
 pub async fn decisions(playground: &Playground, rollout: &str) -> anyhow::Result<Vec<Value>> {
-    get_list(playground, &format!("/api/v1/decisions?limit=1000&rollout={rollout}")).await
+    get_json(playground, &format!("/api/v1/decisions?limit=1000&rollout={rollout}")).await
 }
 
 /// Returns the controllers' view of a rollout, which is available even during a hub outage.
 pub async fn rollout_view(playground: &Playground, rollout: &str) -> anyhow::Result<Value> {
-    let all = get_list(playground, "/api/v1/rollouts").await?;
-    all.into_iter().find(|view| view["name"] == rollout).context("rollout not found in the controllers' API")
+    let page: Value = get_json(playground, &format!("/api/v1/rollouts/{rollout}")).await?;
+    page.get("rollout").cloned().context("rollout not found in the controllers' API")
 }
 
-async fn get_list(playground: &Playground, path: &str) -> anyhow::Result<Vec<Value>> {
+async fn get_json<T: serde::de::DeserializeOwned>(playground: &Playground, path: &str) -> anyhow::Result<T> {
     let mut failure = anyhow::anyhow!("the playground has no controllers");
     for (_, url) in playground.controllers() {
         let response = async { reqwest::get(format!("{url}{path}")).await?.error_for_status()?.json().await };

@@ -96,13 +96,15 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
     routes.extend(
         [
             "/api/v1/rollouts",
+            "/api/v1/rollouts/{name}",
             "/api/v1/rollouts/{name}/history",
             "/api/v1/rollouts/{name}/payloads/{revision}",
             "/api/v1/rollouts/{name}/permissions",
             "/api/v1/clusters",
+            "/api/v1/clusters/{cluster}",
             "/api/v1/decisions",
             "/api/v1/decisions/replay",
-            "/api/v1/events",
+            "/api/v1/matrix",
             "/api/v1/runs",
             "/api/v1/runs/{uid}/{run}",
         ]
@@ -280,6 +282,7 @@ pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
     let build_request = async |route: &Route<4>, caller: usize, url: &str| {
         let path = route.path.replace("{name}", "checkout").replace("{revision}", &revision);
         let path = path.replace("/replay", "/replay?rollout=checkout").replace("{uid}/{run}", &format!("{uid}/1"));
+        let path = path.replace("{cluster}", super::NOISY);
         let token = &tokens[caller];
         let body = route.body.as_ref().map(|body| body.to_string().replace("{token}", token));
         let route = Route { method: route.method.clone(), path: "", body: None, statuses: route.statuses };

@@ -101,8 +101,21 @@ async fn list_rollouts(client: &reqwest::Client, url: &str) -> Result<BTreeSet<S
     struct NamedObject {
         name: String,
     }
-    let rollouts: Option<Vec<NamedObject>> = get_json(client, &format!("{url}/api/v1/rollouts"), &[]).await?;
-    Ok(rollouts.unwrap_or_default().into_iter().map(|entry| entry.name).collect())
+    #[derive(Default, Deserialize)]
+    struct Page {
+        items: Vec<NamedObject>,
+        total: usize,
+    }
+    let (url, mut names) = (format!("{url}/api/v1/rollouts"), Vec::new());
+    loop {
+        let offset = names.len().to_string();
+        let page: Page = get_json(client, &url, &[("sort", "name"), ("offset", &offset)]).await?.unwrap_or_default();
+        let is_last = page.items.is_empty() || names.len() + page.items.len() >= page.total;
+        names.extend(page.items.into_iter().map(|item| item.name));
+        if is_last {
+            return Ok(names.into_iter().collect());
+        }
+    }
 }
 
 /// Fetches the decisions of a rollout. Returns `None` if the rollout does not exist.

@@ -85,7 +85,16 @@ fn field_values(list: &Value, field: &str) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_data_is_served_and_no_body_is_read_before_login() {
     let (replica, routes) = setup(AccessMode::Login, Vec::new()).await;
-    let others = ["rollouts", "clusters", "events", "rollouts/r/history", "rollouts/r/permissions", "runs/u/app.js"];
+    let others = [
+        "rollouts",
+        "clusters",
+        "clusters/m1",
+        "matrix",
+        "rollouts/r",
+        "rollouts/r/history",
+        "rollouts/r/permissions",
+        "runs/u/app.js",
+    ];
     for path in STORE_PATHS.into_iter().chain(others) {
         assert_eq!(api_request(path).send(&routes).await.status, 401, "{path}");
     }
@@ -183,7 +192,7 @@ async fn dashboard_without_login_only_accepts_localhost() {
     for call in [
         TestRequest::get("/"),
         api_request("rollouts"),
-        api_request("events"),
+        api_request("rollouts?watch=true"),
         TestRequest::stalled_post("/api/v1/plan"),
     ] {
         call.header("host", "evil.example:8080").send(&routes).await.assert_contains(421, "only served on localhost");

@@ -7,13 +7,13 @@ use anyhow::Result;
 use rollout_client::HubClient;
 
 /// Routes under `/api/v1/` that filter their response by visibility. All others require access to every rollout.
-const FILTERED_ROUTES: [&str; 5] = ["rollouts", "clusters", "events", "runs", "actions"];
+const FILTERED_ROUTES: [&str; 5] = ["rollouts", "clusters", "matrix", "runs", "actions"];
 
 /// The set of rollouts that a user may see.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Visibility {
     All,
-    /// Only the named rollouts, and only their workloads on each member.
+    /// Only the named rollouts, and only the members that they include.
     Only(Arc<BTreeSet<String>>),
 }
 
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn unfiltered_routes_require_full_visibility() {
         let visibility = Visibility::Only(Arc::new(["mine".to_owned()].into()));
-        for path in ["rollouts", "rollouts/mine/history", "rollouts/mine/payloads/7a", "runs/u/1", "events"] {
+        for path in ["rollouts", "rollouts/mine/history", "rollouts/mine/payloads/7a", "runs/u/1", "matrix"] {
             assert!(visibility.allows_path(&format!("/api/v1/{path}")), "{path}");
         }
         for path in

@@ -117,14 +117,44 @@ export function setNote(target, text) {
   if (target.hidden !== (text === "")) target.hidden = text === "";
 }
 
-// Moves only the children that are out of order, which preserves focus and text selection.
-export function placeInOrder(parent, children) {
-  let next = parent.firstChild;
-  for (const child of children) {
-    if (child === next) next = next.nextSibling;
-    else parent.insertBefore(child, next);
-  }
+export function withAttributes(node, attributes) {
+  for (const [name, value] of Object.entries(attributes)) if (value) node.setAttribute(name, value);
+  return node;
 }
+
+// Makes the children of `parent` equal to `children`. Existing nodes are reused, which preserves focus, text selection
+// and a click in progress. Event listeners are not copied.
+export function patch(parent, ...children) {
+  children.forEach((child, index) => {
+    const current = parent.childNodes[index];
+    if (!current) parent.append(child);
+    else if (current.isEqualNode(child)) return;
+    else if (current.nodeName !== child.nodeName || !child.attributes) current.replaceWith(child);
+    else {
+      for (const name of current.getAttributeNames()) if (!child.hasAttribute(name)) current.removeAttribute(name);
+      for (const { name, value } of child.attributes) {
+        // The Content-Security-Policy forbids setting the style attribute.
+        if (name === "style") current.style.cssText = value;
+        else if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+      }
+      patch(current, ...child.childNodes);
+    }
+  });
+  while (parent.childNodes.length > children.length) parent.lastChild.remove();
+}
+
+// ---- The URL fragment, which holds the whole view
+
+export const currentView = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+
+export function viewLink(view) {
+  return `#${new URLSearchParams(Object.entries(view).filter(([, value]) => value !== null))}`;
+}
+
+// Returns a link to the first rows of the current page with other parameters. Null removes a parameter.
+export const changedLink = (changes) => viewLink({ ...currentView(), offset: null, ...changes });
+
+export const link = (href, className, ...children) => withAttributes(group("a", className, ...children), { href });
 
 // ---- Colors
 

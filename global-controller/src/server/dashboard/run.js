@@ -4,6 +4,7 @@
 import { drawCharts, redraw } from "./chart.js";
 import {
   absoluteTime, byId, duration, element, group, plural, relativeTime, sentenceCase, setNote, setText, shortRevision, timeElement,
+  viewLink,
 } from "./common.js";
 
 // Poll interval while the run is in progress or in its rollback window.
@@ -83,6 +84,8 @@ function draw(details) {
   const finished = details.finishedAt ? Date.parse(details.finishedAt) : null;
   const end = finished ?? Math.max(Date.now(), details.decisions.at(-1)?.at ?? 0);
   setText(byId("run-heading"), `${details.rollout}, run ${details.run}`);
+  byId("back").href = viewLink({ rollout: details.rollout });
+  setText(byId("back"), `Rollout ${details.rollout}`);
   const outcome = details.outcome ?? "InProgress";
   byId("run-outcome").className = `phase tone-${OUTCOME_TONES[outcome] ?? "busy"}`;
   setText(byId("run-outcome"), sentenceCase(outcome));

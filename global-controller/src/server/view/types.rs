@@ -1,29 +1,44 @@
-//! JSON types of `/api/v1/rollouts`, `/api/v1/clusters` and the event stream.
+//! Rollouts and members as pages show them.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
 
 use crds::{
-    AgentInfo, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision, RollbackStatus,
-    RolloutAssignmentSpec, StageStatus, WaitingOnStatus, WorkloadKind, WorkloadObservation, WorkloadPayload,
+    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateStatus, Payload, Phase, ReportOutcome, Revision,
+    RollbackStatus, StageStatus, WaitingOnStatus, WorkloadPayload, truncate_middle,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-use rollout_core::{MemberInfo, Reachability, Run, Summary};
+use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, Run};
 use serde::Serialize;
+use serde_json::{Value, json};
 
+use super::query::{Row, Sort, State, label_text, natural_key};
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
-use crate::common::clock::millis;
+use crate::server::auth::visibility::Visibility;
+
+/// Maximum length of a message in a table, so that no tenant or member determines the size of a page.
+pub(super) const MAX_MESSAGE_CHARS: usize = 512;
+const MAX_VERSION_CHARS: usize = 64;
+/// Number of hexadecimal digits shown of an image digest.
+const DIGEST_CHARS: usize = 12;
 
 /// A rollout and its status.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RolloutView {
+pub(super) struct RolloutView {
     /// `metadata.name`.
     pub name: String,
     /// `metadata.uid`, used in links to the rollout's runs.
     pub uid: String,
+    pub labels: BTreeMap<String, String>,
+    pub state: State,
+    /// The message of the `Degraded` condition, if it is true.
+    pub degraded: Option<String>,
+    /// The image tags of `workload`, or else the abbreviated revision.
+    pub version: Option<String>,
     pub phase: Option<Phase>,
     pub paused: bool,
     pub run: i64,
@@ -56,7 +71,12 @@ pub(crate) struct RolloutView {
 impl RolloutView {
     /// Builds the view of a rollout from its spec, latest run and status. Without a valid spec, the payload is only a
     /// list of objects.
-    pub fn of(object: &HubRollout, run: Option<&Run>, Summary { status, .. }: Summary) -> Self {
+    pub fn of(
+        object: &HubRollout,
+        run: Option<&Run>,
+        status: ClusterScopeRolloutStatus,
+        conditions: &[ConditionSummary],
+    ) -> Self {
         let rollout = object.desired().rollout();
         let run = run.filter(|run| status.revision.as_ref() == Some(&run.revision));
         let explicit = run.map(|run| &run.strategy.steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
@@ -74,8 +94,13 @@ impl RolloutView {
             None if workload.is_some() => Vec::new(),
             None => object.objects().iter().map(ToString::to_string).collect(),
         };
+        let tags = version_of(workload.iter().flat_map(|workload| workload.images.values()).map(String::as_str));
         Self {
             name: object.name_any(),
+            labels: object.labels().clone(),
+            state: rollout_state(&status, conditions),
+            degraded: find_true(conditions, "Degraded").map(|condition| condition.message.clone()),
+            version: tags.or_else(|| Some(status.revision.as_ref()?.short().to_owned())),
             uid: object.metadata.uid.clone().unwrap_or_default(),
             phase: status.phase,
             paused: rollout.is_some_and(|rollout| rollout.paused),
@@ -100,133 +125,194 @@ impl RolloutView {
             clusters: status.clusters,
         }
     }
-}
 
-/// A member with its agent information and the state of its workloads.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ClusterView {
-    /// `metadata.name`.
-    pub name: String,
-    pub labels: BTreeMap<String, String>,
-    /// The ID of the cluster that the member is bound to. Omitted if there is none.
-    #[serde(rename = "clusterID", skip_serializing_if = "String::is_empty")]
-    pub cluster_id: String,
-    /// The explanation and the next step, if the agent reaches the wrong cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub mismatch: Option<String>,
-    /// Whether the member is reachable. Null if not yet known.
-    pub reachable: Option<bool>,
-    /// The error that blocks the member, if any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub problem: Option<String>,
-    /// Milliseconds since the last heartbeat. Null if there has been none.
-    pub last_heartbeat_age_millis: Option<u64>,
-    #[serde(flatten)]
-    pub info: Option<AgentInfo>,
-    pub workloads: Vec<WorkloadView>,
-}
+    /// Returns the fields that lists show.
+    pub fn to_list_item(&self) -> Value {
+        let shorten = |text: &str| truncate_middle(text, MAX_MESSAGE_CHARS);
+        json!({
+            "name": self.name,
+            "state": self.state,
+            "phase": self.phase,
+            "paused": self.paused,
+            "subject": shorten(&self.subject()),
+            "version": self.version,
+            "stage": self.stage,
+            "step": self.step,
+            "steps": self.steps,
+            "counts": self.counts,
+            "waitingOn": self.waiting_on.as_ref().map(|one| json!({"reason": one.reason, "message": shorten(&one.message)})),
+            "degraded": self.degraded.as_deref().map(shorten),
+            "startedAt": self.started_at,
+        })
+    }
 
-/// A workload of a member.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct WorkloadView {
-    pub rollout: String,
-    /// The member's stage in the rollout. Omitted for a rollout without stages.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub stage: Option<String>,
-    #[serde(flatten)]
-    pub subject: Subject,
-    /// The container images, as last reported. Null if never reported.
-    pub images: Option<BTreeMap<String, String>>,
-    /// The reported outcome of the current assignment. Null if there is no report yet.
-    pub outcome: Option<ReportOutcome>,
-    /// True if the workload is healthy while a partition keeps some pods on an older template.
-    pub partial: bool,
-    pub message: String,
-}
-
-/// The workload or the objects that a rollout changes in a member.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(untagged, rename_all_fields = "camelCase")]
-pub(crate) enum Subject {
-    Workload {
-        kind: WorkloadKind,
-        namespace: String,
-        name: String,
-    },
-    Objects {
-        /// The number of assigned objects, as last reported. Zero if never reported.
-        objects: i32,
-        /// The number of assigned objects that are ready.
-        ready_objects: i32,
-        /// The number of assigned objects that are applied but have no health check.
-        unchecked_objects: i32,
-    },
-}
-
-impl Subject {
-    fn of(spec: &RolloutAssignmentSpec, observed: Option<&WorkloadObservation>) -> Self {
-        match &spec.workload {
-            Some(workload) => Self::Workload {
-                kind: workload.kind,
-                namespace: workload.namespace.clone(),
-                name: workload.name.clone(),
-            },
-            None => Self::Objects {
-                objects: observed.map_or(0, |observed| observed.desired),
-                ready_objects: observed.map_or(0, |observed| observed.ready),
-                unchecked_objects: observed.map_or(0, |observed| observed.unchecked),
-            },
+    fn subject(&self) -> String {
+        match (&self.workload, self.objects.as_slice()) {
+            (Some(workload), _) => format!("{:?} {}/{}", workload.kind, workload.namespace, workload.name),
+            (None, []) => String::new(),
+            (None, [object]) => object.clone(),
+            (None, objects) => format!("{} objects", objects.len()),
         }
     }
 }
 
-impl ClusterView {
-    /// Builds the view of a member. `stage_in` returns the member's stage in the rollout with the given name.
-    pub fn of(
-        name: &str,
-        member_info: &MemberInfo,
-        mirror: &Mirror,
-        stage_in: impl Fn(&str) -> Option<String>,
-    ) -> Self {
-        let workloads = mirror.assignments_of(name).map(|(rollout, assignment)| {
-            let latest_report =
-                mirror.report(name, rollout).filter(|entry| entry.rollout_uid == assignment.spec.rollout.uid);
-            let current_report = latest_report.filter(|entry| entry.status.fence == assignment.spec.fence);
-            WorkloadView {
-                rollout: rollout.clone(),
-                stage: stage_in(rollout),
-                subject: Subject::of(&assignment.spec, latest_report.and_then(|entry| entry.status.workload.as_ref())),
-                images: latest_report.and_then(|entry| Some(entry.status.workload.as_ref()?.images.clone())),
-                outcome: current_report.map(|entry| entry.status.outcome),
-                partial: current_report
-                    .and_then(|entry| entry.status.workload.as_ref())
-                    .is_some_and(|entry| entry.partial),
-                message: current_report.map(|entry| entry.status.message.clone()).unwrap_or_default(),
+fn find_true<'a>(conditions: &'a [ConditionSummary], kind: &str) -> Option<&'a ConditionSummary> {
+    conditions.iter().find(|condition| condition.kind == kind && condition.status == Some(true))
+}
+
+fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> State {
+    match status.phase {
+        _ if ["Stalled", "Degraded"].iter().any(|kind| find_true(conditions, kind).is_some()) => State::Attention,
+        _ if status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval") => State::Approval,
+        Some(Phase::Holding | Phase::RollingBack | Phase::RolledBack | Phase::Failed) => State::Attention,
+        Some(Phase::Progressing | Phase::Verifying) => State::Updating,
+        Some(Phase::Paused) => State::Paused,
+        Some(Phase::Succeeded) => State::Updated,
+        Some(Phase::Pending) | None => State::Pending,
+    }
+}
+
+impl Row for Arc<RolloutView> {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn state(&self) -> State {
+        self.state
+    }
+
+    fn search_text(&self) -> String {
+        let mut words = vec![label_text(&self.labels), self.subject(), format!("stage={}", self.stage)];
+        words.extend(self.workload.iter().flat_map(|workload| workload.images.values()).chain(&self.objects).cloned());
+        words.extend(self.phase.map(|phase| format!("{phase:?}")));
+        words.extend(self.version.as_ref().map(|version| format!("version={version}")));
+        words.extend(self.waiting_on.as_ref().map(|waiting| waiting.reason.clone()));
+        words.join(" ")
+    }
+
+    fn compare(&self, other: &Self, sort: Sort) -> Ordering {
+        let progress = |view: &Self| f64::from(view.counts.healthy) / f64::from(view.counts.total.max(1));
+        match sort {
+            Sort::Progress => progress(self).total_cmp(&progress(other)),
+            Sort::Started => other.started_at.cmp(&self.started_at),
+            _ => self.version.as_deref().map(natural_key).cmp(&other.version.as_deref().map(natural_key)),
+        }
+    }
+}
+
+/// Returns the tags and abbreviated digests of the images, or `None` if there are no images.
+pub(super) fn version_of<'a>(images: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let abbreviate = |image: &str| {
+        // A registry's port also follows a colon.
+        let name = image.rsplit('/').next().unwrap_or(image);
+        let (name, digest) = name.split_once('@').unwrap_or((name, ""));
+        let tag = name.rsplit(':').next().unwrap_or(name);
+        match digest.split_once(':') {
+            Some((_, digits)) => format!("{tag}@{digits:.DIGEST_CHARS$}"),
+            None => tag.to_owned(),
+        }
+    };
+    let mut tags: Vec<String> = images.into_iter().map(abbreviate).collect();
+    tags.dedup();
+    (!tags.is_empty()).then(|| truncate_middle(&tags.join(","), MAX_VERSION_CHARS))
+}
+
+/// Returns true if the outcome needs attention.
+pub(super) fn is_error(outcome: ReportOutcome) -> bool {
+    !matches!(
+        outcome,
+        ReportOutcome::Accepted
+            | ReportOutcome::Observed
+            | ReportOutcome::Progressing
+            | ReportOutcome::Healthy
+            | ReportOutcome::Withdrawn
+    )
+}
+
+/// Returns the state of a member whose reports may be out of date, or `None` if its agent works.
+pub(super) fn connection_state(info: &MemberInfo) -> Option<State> {
+    match info.reachable {
+        Reachability::Unreachable => Some(State::Unreachable),
+        _ if info.problem.is_some() => Some(State::Attention),
+        Reachability::Unknown => Some(State::Unknown),
+        Reachability::Reachable => None,
+    }
+}
+
+/// A member's assignments by reported outcome.
+#[derive(Clone, Copy, Default, Serialize)]
+pub(super) struct AssignmentCounts {
+    total: u32,
+    updating: u32,
+    errors: u32,
+}
+
+impl AssignmentCounts {
+    pub fn of(member: &str, mirror: &Mirror, visibility: &Visibility) -> Self {
+        let mut counts = Self::default();
+        for (rollout, assignment) in mirror.assignments_of(member).filter(|(name, _)| visibility.includes(name)) {
+            let report = mirror.report(member, rollout).filter(|report| report.status.fence == assignment.spec.fence);
+            let is_skipped = || {
+                let stored = mirror.rollout(&assignment.spec.rollout.uid);
+                stored.is_some_and(|stored| stored.state.phase_of(member) == MemberPhase::Skipped)
+            };
+            counts.total += 1;
+            match report.map(|report| report.status.outcome) {
+                None | Some(ReportOutcome::Accepted | ReportOutcome::Progressing) => counts.updating += 1,
+                Some(outcome) => counts.errors += u32::from(is_error(outcome) && !is_skipped()),
             }
-        });
-        Self {
-            name: name.to_owned(),
-            cluster_id: member_info.binding.cluster_id.clone(),
-            mismatch: member_info.mismatch.clone(),
-            labels: member_info.labels.clone(),
-            problem: member_info.problem.clone(),
-            reachable: match member_info.reachable {
-                Reachability::Reachable => Some(true),
-                Reachability::Unreachable => Some(false),
-                Reachability::Unknown => None,
-            },
-            // Left unset here, because views are compared to detect changes and the age changes constantly. See
-            // `with_heartbeat_age`.
-            last_heartbeat_age_millis: None,
-            info: mirror.member(name).and_then(|member| member.info.clone()),
-            workloads: workloads.collect(),
         }
+        counts
     }
 
-    /// Returns a copy with the age of the member's last heartbeat filled in.
-    pub fn with_heartbeat_age(&self, age: Option<Duration>) -> Self {
-        Self { last_heartbeat_age_millis: age.map(millis), ..self.clone() }
+    /// Returns true if a decision can change the counts without a new assignment or report, by skipping the member.
+    pub fn is_provisional(self) -> bool {
+        self.errors > 0
+    }
+}
+
+/// A member in the cluster list.
+pub(super) struct ClusterRow<'a> {
+    pub name: &'a str,
+    pub info: &'a MemberInfo,
+    pub assignments: AssignmentCounts,
+}
+
+impl ClusterRow<'_> {
+    pub fn to_json(&self, mirror: &Mirror) -> Value {
+        json!({
+            "name": self.name,
+            "state": self.state(),
+            "labels": self.info.labels,
+            "clusterID": self.info.binding.cluster_id,
+            "cordoned": self.info.cordoned,
+            "mismatch": self.info.mismatch,
+            "problem": self.info.problem,
+            "agent": mirror.member(self.name).and_then(|member| member.info.as_ref()),
+            "assignments": self.assignments,
+        })
+    }
+}
+
+impl Row for ClusterRow<'_> {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn state(&self) -> State {
+        connection_state(self.info).unwrap_or(match self.assignments {
+            AssignmentCounts { errors: 1.., .. } => State::Attention,
+            AssignmentCounts { updating: 1.., .. } => State::Updating,
+            _ => State::Reachable,
+        })
+    }
+
+    fn search_text(&self) -> String {
+        let cordoned = if self.info.cordoned { "cordoned " } else { "" };
+        label_text(&self.info.labels) + cordoned + self.info.problem.as_deref().unwrap_or_default()
+    }
+
+    fn compare(&self, _: &Self, _: Sort) -> Ordering {
+        Ordering::Equal
     }
 }

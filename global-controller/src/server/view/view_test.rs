@@ -1,70 +1,94 @@
-//! Tests of the events that a dashboard client receives as the hub, store and leader change.
+//! Tests of the content of pages, of what a change recomputes, and of watching.
 
-use crds::{Fence, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
-use futures::StreamExt as _;
-use serde_json::{Value, json};
+use axum::extract::Query;
+use crds::{Fence, MemberCluster, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
+use rollout_core::MemberPhase;
 
+use super::query::{Grouping, State};
 use super::*;
-use crate::cache::bus::Subscription;
-use crate::cache::hub::{HubCache, HubRollout, RawObject};
+use crate::cache::hub::{HubRollout, RawObject};
 use crate::common::keys;
 use crate::common::records::put;
-use crate::testing::environment::{caches, commit, member_names};
+use crate::server::auth::visibility::Visibility;
+use crate::testing::environment::{caches, commit, member_names, wait_until, with_timeout};
 
-/// A dashboard client connected to a hub with the member `m000`.
-struct TestClient {
+/// A hub with the reachable members `m000` and `m001` in the region `eu`, and `m002` in `eu-north`.
+struct TestHub {
     caches: Arc<Caches>,
-    leadership: watch::Sender<Leadership>,
-    view: Arc<DashboardView>,
-    changes: Subscription,
-    updates: broadcast::Receiver<Update>,
+    index: Index,
+    visibility: Visibility,
 }
 
-impl TestClient {
-    fn connect() -> Self {
-        let (caches, leadership) = (caches(&member_names(1)), watch::Sender::default());
-        let view = DashboardView::new(Arc::clone(&caches), leadership.subscribe(), "fleet".to_owned());
-        let mut changes = caches.bus.subscribe();
-        view.refresh(changes.take_dirty(), false);
-        let (_, updates) = view.subscribe();
-        Self { caches, leadership, view, changes, updates }
+impl TestHub {
+    fn new() -> Self {
+        let caches = caches(&member_names(3));
+        caches.begin_term();
+        let hub = Self { index: Index::new(Arc::clone(&caches)), caches, visibility: Visibility::All };
+        for (member, region) in [("m000", "eu"), ("m001", "eu"), ("m002", "eu-north")] {
+            hub.label(member, &json!({"region": region}));
+            hub.caches.liveness.record_local_heartbeat(member);
+        }
+        hub
     }
 
-    /// Returns the data of all events named `name` since the last call.
-    fn take_events(&mut self, name: &str) -> Vec<Value> {
-        self.view.refresh(self.changes.take_dirty(), false);
-        std::iter::from_fn(|| self.updates.try_recv().ok()).filter_map(|update| event_data(&update, name)).collect()
+    fn label(&self, name: &str, labels: &Value) {
+        let mut member = MemberCluster::clone(self.caches.hub.read().member(name).unwrap());
+        member.metadata.labels = serde_json::from_value(labels.clone()).unwrap();
+        member.metadata.resource_version = Some(labels.to_string());
+        self.caches.hub.update(|hub| hub.put(member));
     }
 
-    /// Adds the rollout "checkout" to the hub cache, whether or not its spec parses.
-    fn apply(&self, uid: &str, spec: &Value) {
-        let metadata = json!({"name": "checkout", "uid": uid, "resourceVersion": "1", "generation": 1});
-        let text = json!({"metadata": metadata, "spec": spec}).to_string();
-        let item = RawObject::from_json(&text).unwrap();
+    fn request(&self, kind: PageKind, query: &str) -> PageRequest {
+        let Query(query) = Query::try_from_uri(&format!("/?{query}").parse().unwrap()).unwrap();
+        PageRequest { kind, query, visibility: self.visibility.clone() }
+    }
+
+    /// Returns a page, or null if it is not found. Checks that cached results give the same page as a new index.
+    fn page(&mut self, kind: PageKind, query: &str) -> Value {
+        let request = self.request(kind, query);
+        let [cached, fresh] = [&mut self.index, &mut Index::new(Arc::clone(&self.caches))].map(|index| {
+            index.apply_changes();
+            pages::render(index, &request).map(|page| page.body).unwrap_or_default()
+        });
+        assert_eq!(cached, fresh);
+        cached
+    }
+
+    fn names(&mut self, kind: PageKind, query: &str) -> String {
+        let page = self.page(kind, query);
+        let names: Vec<_> =
+            page["items"].as_array().unwrap().iter().map(|item| item["name"].as_str().unwrap()).collect();
+        names.join(" ")
+    }
+
+    /// Adds a rollout whose UID is its name, whether or not its spec parses.
+    fn apply(&self, name: &str, spec: &Value) {
+        let metadata = json!({"name": name, "uid": name, "resourceVersion": "1", "generation": 1});
+        let item = RawObject::from_json(&json!({"metadata": metadata, "spec": spec}).to_string()).unwrap();
         let rollout = HubRollout::read(&item).unwrap_or_else(|problem| HubRollout::unreadable(&item, problem));
         self.caches.hub.update(|hub| hub.put(rollout.validated()));
     }
 
-    /// Gives the member a new assignment for the rollout with this UID.
-    fn assign(&self, uid: &str) {
+    fn assign(&self, rollout: &str, member: &str) {
         let spec = json!({
-            "member": "m000", "rollout": {"name": "checkout", "uid": uid, "run": 1}, "revision": "7a", "intent": "Apply",
+            "member": member, "rollout": {"name": rollout, "uid": rollout, "run": 1}, "revision": "7a", "intent": "Apply",
             "fence": Fence { epoch: 1, generation: 0 }, "deadlineSeconds": 600,
         });
-        commit(&self.caches, vec![put(keys::assignment("m000", "checkout"), &spec).unwrap()]);
+        commit(&self.caches, vec![put(keys::assignment(member, rollout), &spec).unwrap()]);
     }
 
-    /// Reports the member as healthy at `v2` for its current assignment.
-    fn report(&self, message: &str) {
-        let spec = self.caches.mirror.read().assignment("m000", "checkout").unwrap().spec.clone();
+    /// Adds a rollout with an assignment for the member, and a report for that assignment.
+    fn report(&self, rollout: &str, member: &str, image: &str, outcome: ReportOutcome) {
+        self.apply(rollout, &spec(rollout, "m000"));
+        self.assign(rollout, member);
+        let spec = self.caches.mirror.read().assignment(member, rollout).unwrap().spec.clone();
         let status = RolloutAssignmentStatus {
             fence: spec.fence,
-            outcome: ReportOutcome::Healthy,
-            message: message.to_owned(),
-            workload: Some(WorkloadObservation { images: [("app".into(), "v2".into())].into(), ..Default::default() }),
+            outcome,
+            workload: Some(WorkloadObservation { images: [("app".into(), image.into())].into(), ..Default::default() }),
             ..RolloutAssignmentStatus::default()
         };
-        commit(&self.caches, vec![put(keys::report("m000", "checkout"), &Report::new(&spec, status)).unwrap()]);
+        commit(&self.caches, vec![put(keys::report(member, rollout), &Report::new(&spec, status)).unwrap()]);
     }
 }
 
@@ -75,132 +99,160 @@ fn event_data(update: &Update, name: &str) -> Option<Value> {
     Some(serde_json::from_str(line).unwrap())
 }
 
-fn spec(member: &str) -> Value {
+fn spec(name: &str, member: &str) -> Value {
     json!({
         "targetClusters": [member],
-        "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
+        "workload": {"kind": "Deployment", "namespace": "shop", "name": name, "images": {"app": "v2"}},
         "rolloutStrategy": {"canary": {"steps": [{"setWeight": 10}]}},
     })
 }
 
-#[test]
-fn rollout_is_published_once_then_replaced_by_name_then_removed() {
-    let mut client = TestClient::connect();
-    client.apply("old", &spec("m000"));
-    assert_eq!(client.take_events("rollout")[0]["steps"], json!([10, 100]));
-    client.apply("old", &spec("m000"));
-    assert!(client.take_events("rollout").is_empty());
-    client.apply("new", &spec("m000"));
-    assert!(client.take_events("rollout-removed").is_empty(), "clients identify rollouts by name");
-    assert_eq!(client.view.rollouts()[0].uid, "new");
-    client.caches.hub.update(|hub| {
-        *hub = HubCache::default();
-        hub.populate(Vec::new(), &member_names(1))
-    });
-    assert_eq!(client.take_events("rollout-removed"), [json!({"name": "checkout"})]);
+fn checkout() -> PageKind {
+    PageKind::Rollout("checkout".to_owned())
 }
 
 #[test]
-fn unparsable_rollout_shows_the_invalid_field() {
-    let mut client = TestClient::connect();
-    client.apply("u", &json!({"workload": 7}));
-    let waiting = client.take_events("rollout")[0]["waitingOn"].to_string();
-    assert!(waiting.contains("spec.workload"), "{waiting}");
+fn rollouts_are_searched_sorted_and_paged_with_attention_first() {
+    let mut hub = TestHub::new();
+    for name in ["app-10", "app-9", "basket"] {
+        hub.apply(name, &spec(name, "m000"));
+    }
+    hub.apply("unparsable", &json!({"workload": 7}));
+    for (query, names) in [
+        ("", "unparsable app-9 app-10 basket"),
+        ("state=attention", "unparsable"),
+        ("sort=name&reverse=true&limit=2&offset=1", "basket app-10"),
+        ("search=SHOP/+app-", "app-9 app-10"),
+        ("offset=9", ""),
+    ] {
+        assert_eq!(hub.names(PageKind::Rollouts, query), names, "{query}");
+    }
+    let page = hub.page(PageKind::Rollouts, "state=attention&limit=9999");
+    assert_eq!(json!([page["total"], page["limit"], page["states"]]), json!([1, 100, {"attention": 1, "pending": 3}]));
+    assert!(page["items"][0]["waitingOn"].to_string().contains("spec.workload"), "{page}");
 }
 
 #[test]
-fn rule_08_rollout_is_republished_when_an_awaited_member_joins() {
-    let mut client = TestClient::connect();
-    client.apply("u", &spec("latecomer"));
-    let before = client.take_events("rollout")[0]["waitingOn"].clone();
+fn rule_08_page_changes_when_an_awaited_member_joins() {
+    let mut hub = TestHub::new();
+    hub.apply("checkout", &spec("checkout", "latecomer"));
+    let before = hub.page(checkout(), "")["rollout"]["waitingOn"].clone();
     assert!(before.to_string().contains("latecomer"), "{before}");
-    client.caches.hub.update(|hub| hub.add_member("latecomer"));
-    assert_ne!(client.take_events("rollout")[0]["waitingOn"], before);
+    hub.caches.hub.update(|hub| hub.add_member("latecomer"));
+    assert_ne!(hub.page(checkout(), "")["rollout"]["waitingOn"], before);
 }
 
 #[test]
-fn report_for_an_earlier_assignment_or_another_rollout_is_ignored() {
-    let mut client = TestClient::connect();
-    let workload_summary = |client: &mut TestClient| {
-        let workload = client.take_events("cluster")[0]["workloads"][0].clone();
-        json!([workload["outcome"], workload["message"], workload["images"]["app"]])
+fn matrix_follows_reports_labels_and_removed_members() {
+    let mut hub = TestHub::new();
+    let versions = |hub: &mut TestHub| -> Value {
+        let page = hub.page(PageKind::Matrix, "");
+        let groups = page["items"][0]["groups"].as_array().unwrap().iter();
+        groups.map(|group| (group["value"].as_str().unwrap(), group["versions"].clone())).collect()
     };
-    client.assign("u");
-    assert_eq!(workload_summary(&mut client), json!([null, "", null]));
-    client.report("well");
-    assert_eq!(workload_summary(&mut client), json!(["Healthy", "well", "v2"]));
-    client.assign("u");
-    assert_eq!(workload_summary(&mut client), json!([null, "", "v2"]), "the member still runs v2");
-    client.assign("created again");
-    assert_eq!(workload_summary(&mut client), json!([null, "", null]));
+    hub.report("checkout", "m000", "registry:5000/app:v1", ReportOutcome::Healthy);
+    hub.assign("checkout", "m002");
+    assert_eq!(versions(&mut hub), json!({"eu": [["v1", 1]], "eu-north": [[null, 1]]}));
+    hub.report("checkout", "m002", "app:v2@sha256:0123456789abcdef", ReportOutcome::Healthy);
+    assert_eq!(versions(&mut hub)["eu-north"], json!([["v2@0123456789ab", 1]]));
+    for query in ["search=region%3Deu", "search=version%3Dv1", "group=label:region&value=eu"] {
+        assert_eq!(hub.names(checkout(), query), "m000", "{query}");
+    }
+    hub.caches.hub.update(|hub| hub.remove_member("m002"));
+    assert_eq!(versions(&mut hub), json!({"eu": [["v1", 1]]}));
+    hub.label("m000", &json!({"region": "us"}));
+    assert_eq!(versions(&mut hub), json!({"us": [["v1", 1]]}));
 }
 
 #[test]
-fn agent_message_cannot_forge_an_event() {
-    let mut client = TestClient::connect();
-    let forged = "\r\n\nevent: rollout-removed\ndata: {\"name\": \"checkout\"}\n\n";
-    client.assign("u");
-    client.report(forged);
-    assert_eq!(client.take_events("cluster")[0]["workloads"][0]["message"], forged);
+fn unrelated_changes_recompute_no_rollout() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m000", "v1", ReportOutcome::Healthy);
+    let results = |index: &mut Index| {
+        index.apply_changes();
+        let totals = index.totals("checkout", &Grouping::Label("region".to_owned()));
+        (index.generation_of(&checkout()), index.rollout("checkout").unwrap(), totals)
+    };
+    let (generation, view, totals) = results(&mut hub.index);
+    hub.caches.liveness.record_local_heartbeat("m000");
+    hub.report("basket", "m000", "v1", ReportOutcome::Healthy);
+    assert_eq!(results(&mut hub.index).0, generation);
+    hub.label("m000", &json!({"region": "eu", "owner": "ada"}));
+    let after = results(&mut hub.index);
+    assert!(Arc::ptr_eq(&view, &after.1) && Arc::ptr_eq(&totals, &after.2));
 }
 
 #[test]
-fn heartbeat_age_is_published_once_and_included_in_later_snapshots() {
-    let mut client = TestClient::connect();
-    client.caches.liveness.record_local_heartbeat("m000");
-    assert!(client.take_events("cluster").is_empty());
-    client.view.publish_time();
-    client.view.publish_time();
-    let has_age: Vec<_> =
-        client.take_events("time").iter().map(|time| time["heartbeatAgeMillis"]["m000"].is_u64()).collect();
-    assert_eq!(has_age, [true, false]);
-    let snapshot = event_data(&client.view.subscribe().0, "snapshot").unwrap();
-    assert!(snapshot["clusters"][0]["lastHeartbeatAgeMillis"].is_u64(), "{snapshot}");
-}
-
-#[test]
-fn leader_changes_are_published_but_failed_elections_are_not() {
-    let mut client = TestClient::connect();
-    for (leader, term, events) in [(Some("c1"), 3, 1), (None, 4, 1), (None, 5, 0), (Some("c2"), 6, 1)] {
-        client.leadership.send_replace(Leadership { leader: leader.map(str::to_owned), term, ..Leadership::default() });
-        let ids: Vec<_> = client.take_events("leader").iter().map(|event| event["id"].clone()).collect();
-        assert_eq!(ids, vec![json!(leader); events], "term {term}");
+fn member_is_updated_only_if_it_is_healthy_in_the_latest_run() {
+    let healthy = Some(ReportOutcome::Healthy);
+    for (phase, outcome, state) in [
+        (MemberPhase::Healthy { since: 0 }, healthy, State::Updated),
+        (MemberPhase::Healthy { since: 0 }, None, State::Updating),
+        (MemberPhase::Healthy { since: 0 }, Some(ReportOutcome::Drifted), State::Attention),
+        (MemberPhase::Planned, healthy, State::Pending),
+        (MemberPhase::RolledBack { since: 0 }, healthy, State::RolledBack),
+        (MemberPhase::Skipped, Some(ReportOutcome::WorkloadMissing), State::Pending),
+    ] {
+        assert_eq!(placement::progress_state(phase, outcome), state, "{phase:?} {outcome:?}");
     }
 }
 
-#[tokio::test]
-async fn filtered_stream_includes_only_visible_rollouts_and_their_members() {
-    let mut client = TestClient::connect();
-    let filtered =
-        |name: &str| Box::pin(filtered_updates(Arc::clone(&client.view), Arc::new([name.to_owned()].into())));
-    let (mut checkout_stream, mut basket_stream) = (filtered("checkout"), filtered("basket"));
-    for stream in [&mut checkout_stream, &mut basket_stream] {
-        let snapshot = event_data(&stream.next().await.unwrap(), "snapshot").unwrap();
-        assert_eq!((&snapshot["clusters"], &snapshot["rollouts"]), (&json!([]), &json!([])));
+#[test]
+fn report_for_an_earlier_assignment_gives_only_the_version() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m001", "v1", ReportOutcome::Rejected);
+    assert_eq!(hub.names(PageKind::Clusters, "state=attention"), "m001");
+    hub.assign("checkout", "m001");
+    assert_eq!(hub.names(PageKind::Clusters, "state=attention"), "");
+    let row = &hub.page(PageKind::Cluster("m001".to_owned()), "")["items"][0];
+    assert_eq!(json!([row["name"], row["outcome"], row["version"]]), json!(["checkout", null, "v1"]));
+}
+
+#[test]
+fn tenant_sees_only_its_rollouts_and_their_members() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m000", "v1", ReportOutcome::Healthy);
+    hub.report("secret", "m000", "secret", ReportOutcome::Rejected);
+    hub.label("m001", &json!({"secret": "true"}));
+    for kind in [PageKind::Rollouts, PageKind::Matrix, PageKind::Clusters, checkout(), PageKind::Cluster("m000".into())]
+    {
+        hub.visibility = Visibility::All;
+        assert!(hub.page(kind.clone(), "").to_string().contains("secret"));
+        hub.visibility = Visibility::Only(Arc::new(["checkout".to_owned()].into()));
+        let page = hub.page(kind, "group=label:secret");
+        assert_eq!(json!([page["total"], page["fleet"]["total"]]), json!([1, 1]));
+        assert!(!["secret", "m001", "attention"].iter().any(|word| page.to_string().contains(word)), "{page}");
     }
-    client.apply("u", &json!({}));
-    client.assign("u");
-    client.caches.liveness.record_local_heartbeat("m000");
-    client.take_events("rollout");
-    assert_eq!(event_data(&checkout_stream.next().await.unwrap(), "rollout").unwrap()["name"], "checkout");
-    assert_eq!(event_data(&checkout_stream.next().await.unwrap(), "cluster").unwrap()["name"], "m000");
-    assert!(event_data(&checkout_stream.next().await.unwrap(), "time").unwrap()["heartbeatAgeMillis"]["m000"].is_u64());
-    assert_eq!(event_data(&basket_stream.next().await.unwrap(), "time").unwrap()["heartbeatAgeMillis"], json!({}));
+    for kind in [PageKind::Rollout("secret".into()), PageKind::Cluster("m001".into())] {
+        assert_eq!(hub.page(kind, ""), Value::Null);
+    }
+    commit(&hub.caches, vec![store::Op::Delete { key: keys::assignment("m000", "checkout") }]);
+    assert_eq!(hub.names(PageKind::Clusters, ""), "");
 }
 
 #[tokio::test]
-async fn filtered_stream_removes_a_member_without_visible_assignments() {
-    let mut client = TestClient::connect();
-    client.apply("u", &json!({}));
-    client.assign("u");
-    client.take_events("rollout");
-    let mut checkout_stream =
-        Box::pin(filtered_updates(Arc::clone(&client.view), Arc::new(["checkout".to_owned()].into())));
-    let snapshot = event_data(&checkout_stream.next().await.unwrap(), "snapshot").unwrap();
-    assert_eq!(snapshot["clusters"][0]["workloads"][0]["rollout"], "checkout");
-    commit(&client.caches, vec![store::Op::Delete { key: keys::assignment("m000", "checkout") }]);
-    client.take_events("cluster");
-    let mut removals =
-        checkout_stream.take(3).filter_map(|update| std::future::ready(event_data(&update, "cluster-removed")));
-    assert_eq!(removals.next().await.unwrap()["name"], "m000");
+async fn viewers_share_a_feed_that_ends_with_the_last_one() {
+    let hub = TestHub::new();
+    let view = DashboardView::new(Arc::clone(&hub.caches), watch::Sender::default().subscribe(), "fleet".to_owned());
+    let [stalled, reading] =
+        ["eve", "ada"].map(|user| Arc::clone(&view).watch(hub.request(checkout(), ""), user.into()));
+    assert_eq!(view.feeds.lock().values().map(Weak::strong_count).collect::<Vec<_>>(), [2]);
+    let mut pages = reading.filter_map(|update| std::future::ready(event_data(&update, "page"))).boxed();
+    assert!(with_timeout(pages.next()).await.unwrap()["error"].is_string());
+    let forged = "\r\n\nevent: page\ndata: {}\n\n";
+    hub.report("checkout", "m000", forged, ReportOutcome::Healthy);
+    while with_timeout(pages.next()).await.unwrap()["items"][0]["images"][0] != forged {}
+    drop((stalled, pages));
+    wait_until("the feed to end", || Arc::strong_count(&view) == 1).await;
+}
+
+#[test]
+fn continuous_requests_get_a_fixed_share_of_the_time() {
+    let (start, job) = (Instant::now(), Duration::from_millis(100));
+    let (mut now, mut budget) = (start, TimeBudget { full_at: start });
+    for _ in 0..1_000 {
+        budget.charge(now, job);
+        now += job + budget.delay(now + job);
+    }
+    assert_eq!(now - start + BURST * TIME_SHARE, job * 1_000 * TIME_SHARE);
 }

@@ -1,0 +1,237 @@
+// The tables of all pages. The controller searches, sorts and pages them, so every control is a link.
+
+import {
+  byId, changedLink, currentView, duration, element, group, link, patch, plural, relativeTime, sentenceCase, setData, setText, viewLink,
+  withAttributes, withLocalTimes,
+} from "./common.js";
+import { drawFleet } from "./fleet.js";
+import { drawCard } from "./rollout.js";
+import { OUTCOMES, STATES, describeStates, groupName, phaseBadge, stateLabel, statesIn, versionsIn, waitingTitle } from "./states.js";
+import { stream } from "./stream.js";
+
+const NO_ROLLOUTS = "No rollouts. Apply a ClusterScopeRollout to start one.";
+const ROLLOUT_SEARCH = "name, namespace, image or label=value";
+const PAGES = {
+  rollouts: { heading: "Rollouts", noun: "rollout", search: ROLLOUT_SEARCH, empty: NO_ROLLOUTS, columns: rolloutColumns },
+  matrix: { heading: "Versions", noun: "rollout", search: ROLLOUT_SEARCH, empty: NO_ROLLOUTS, columns: matrixColumns },
+  clusters: { heading: "Clusters", noun: "cluster", search: "name or label=value", empty: "No clusters. Create a MemberCluster on the hub and start its agent.", columns: clusterColumns },
+  rollout: { heading: "Clusters", noun: "cluster", search: "name, image, message or label=value", empty: "No run includes a cluster yet.", columns: placementColumns },
+  cluster: { heading: "Rollouts on this cluster", noun: "rollout", search: "name, image or message", empty: "No rollout includes this cluster.", columns: placementColumns },
+};
+
+// `data` is null while the page is loading.
+export function drawPage(name, data) {
+  byId("table-section").hidden = !data;
+  byId("fleet-section").hidden = !data?.groups?.length;
+  byId("history").hidden = !data || name !== "rollouts";
+  byId("columns-label").hidden = name !== "matrix";
+  if (data?.rollout) drawCard(data.rollout, stream.serverOffset);
+  else patch(byId("rollout-card"));
+  patch(byId("cluster-card"), ...(data?.cluster ? [clusterCard(data.cluster)] : []));
+  if (!data) return patch(byId("table"));
+  const page = PAGES[name];
+  setText(byId("table-heading"), page.heading);
+  byId("search").placeholder = `Search ${page.search}`;
+  byId("table").className = name === "matrix" ? "matrix" : "list";
+  if (data.group) fillGroupings(byId(name === "matrix" ? "columns" : "group-by"), data);
+  drawFilters(data);
+  drawTable(page, data);
+  drawPager(page, data);
+  if (data.groups?.length) drawFleet(data);
+}
+
+function fillGroupings(select, { fleet, group: selected }) {
+  const key = [selected, ...fleet.labels].join();
+  if (select.dataset.shown === key) return;
+  select.dataset.shown = key;
+  select.replaceChildren(new Option("Stage", "stage"), ...fleet.labels.map((label) => new Option(`Label ${label}`, `label:${label}`)));
+  select.value = selected;
+}
+
+function drawFilters({ states, group: grouping }) {
+  const { state: selected = null, value } = currentView();
+  const chip = (state, label, count) => withAttributes(link(changedLink({ state }), "chip", label, " ", element("b", "", String(count))), { "aria-current": state === selected });
+  const chips = statesIn({ ...states, [selected]: true }).map((state) => chip(state, stateLabel(state, ""), states[state] ?? 0));
+  chips.unshift(chip(null, "All", Object.values(states).reduce((sum, count) => sum + count, 0)));
+  if (grouping && value !== undefined) {
+    const text = `${grouping.replace("label:", "")}: ${value || "none"}`;
+    chips.unshift(withAttributes(link(changedLink({ value: null }), "chip", `${text} ✕`), { "aria-current": true, "aria-label": `Remove the filter ${text}` }));
+  }
+  patch(byId("filters"), ...chips);
+}
+
+// A column is { title, sort, className, cell }. `cell` returns one or more nodes or strings; empty ones are dropped.
+function drawTable({ columns: columnsOf, noun }, data) {
+  const columns = columnsOf(data).filter(Boolean);
+  const rows = data.items.map((item) => {
+    const row = group("tr", "", ...columns.map(({ title, className, cell }, index) => {
+      const node = group(index === 0 ? "th" : "td", className, ...[cell(item)].flat().filter(Boolean));
+      return withAttributes(node, index === 0 ? { scope: "row" } : { "data-label": title });
+    }));
+    setData(row, { [noun === "cluster" ? "member" : "rollout"]: item.name, stale: isStale(item), ...(item.images && { image: item.images }) });
+    return row;
+  });
+  byId("table-region").hidden = rows.length === 0;
+  patch(byId("table"), group("thead", "", group("tr", "", ...columns.map(columnHeader))), group("tbody", "", ...rows));
+}
+
+function columnHeader({ title, sort }) {
+  const view = currentView();
+  const [isSorted, isReversed] = [sort === (view.sort ?? "state"), view.reverse === "true"];
+  const content = sort ? link(changedLink({ sort, reverse: isSorted && !isReversed ? true : null }), "", title) : title;
+  return withAttributes(group("th", "", content), { scope: "col", "aria-sort": isSorted && (isReversed ? "descending" : "ascending") });
+}
+
+function drawPager({ noun, empty }, { items, total, offset, limit }) {
+  const isFiltered = ["search", "state", "value"].some((key) => key in currentView());
+  const none = total > 0 ? `No more ${noun}s.` : isFiltered ? `No ${noun}s match.` : empty;
+  const range = items.length < total ? `${offset + 1}–${offset + items.length} of ` : "";
+  setText(byId("table-note"), items.length === 0 ? none : range + plural(total, noun));
+  const previous = offset > 0 && link(changedLink({ offset: Math.max(0, Math.min(offset, total) - limit) || null }), "chip", "← Previous");
+  const next = offset + limit < total && link(changedLink({ offset: offset + limit }), "chip", "Next →");
+  patch(byId("pager"), ...[previous, next].filter(Boolean));
+}
+
+// ---- Cells
+
+const isStale = ({ state }) => state === "unreachable" || state === "unknown";
+const nameLink = (kind, name) => link(viewLink({ [kind]: name }), "name", name);
+const line = (text, className = "message") => text && element("div", className, text);
+const shortLine = (text) => text && withAttributes(line(text, "message clamp"), { title: text });
+const labelList = (labels) => Object.entries(labels).filter(([key]) => !key.startsWith("rollout.example.com/")).map(([key, value]) => `${key}=${value}`);
+const nodesText = ({ agent }) => (agent ? `${agent.readyNodes} of ${agent.nodes}` : "unknown");
+const HEARTBEAT = { title: "Heartbeat", className: "nowrap labeled", cell: heartbeatText };
+
+function heartbeatText({ name }) {
+  const age = stream.time?.heartbeatAgeMillis?.[name];
+  return age === undefined ? "none" : `${duration(age + Date.now() - stream.lastEventAt)} ago`;
+}
+
+// The bar repeats counts that are also given as text.
+function bar(states, total) {
+  return group("div", "bar thin", ...["updated", "updating", "rolledBack", "attention"].map((state) => {
+    const segment = element("span", state);
+    segment.style.flexGrow = String((states[state] ?? 0) / Math.max(total, 1));
+    return segment;
+  }));
+}
+
+// ---- Rollouts
+
+function rolloutColumns() {
+  return [
+    { title: "Rollout", sort: "name", cell: ({ name, subject }) => [nameLink("rollout", name), shortLine(subject)] },
+    { title: "Phase", sort: "state", cell: phaseBadge },
+    { title: "Target", sort: "version", cell: ({ version }) => line(version, "image") },
+    { title: "Progress", sort: "progress", cell: progressCell },
+    { title: "Status", cell: statusCell },
+    { title: "Started", sort: "started", className: "nowrap labeled", cell: ({ startedAt }) => startedAt && relativeTime(Date.parse(startedAt) - Math.round(stream.serverOffset / 1000) * 1000) },
+  ];
+}
+
+function progressCell({ counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
+  return [bar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(`${healthy} of ${total} healthy`, "message nowrap")];
+}
+
+function statusCell({ waitingOn, degraded, phase, stage, step, steps }) {
+  const position = ["Succeeded", "Pending"].includes(phase) ? [] : [stage, step > 0 && `step ${step}/${steps.length}`];
+  const title = [waitingTitle(waitingOn) || (degraded && "Degraded"), ...position].filter(Boolean).join(" · ");
+  return [title, shortLine(withLocalTimes(degraded ?? waitingOn?.message ?? ""))];
+}
+
+// ---- The matrix
+
+function matrixColumns({ items, group: grouping }) {
+  // Merge the stages of all rollouts, keeping the order of each pipeline where they agree.
+  const values = [];
+  for (const { groups } of items) {
+    let position = values.length;
+    for (const { value } of groups.toReversed()) {
+      if (values.includes(value)) position = values.indexOf(value);
+      else values.splice(position, 0, value);
+    }
+  }
+  values.sort((left, right) => !left - !right || (grouping === "stage" ? 0 : left.localeCompare(right, "en", { numeric: true })));
+  const target = (item) => group("div", "message", phaseBadge(item), item.version ? ` · ${item.version}` : "");
+  return [
+    { title: "Rollout and target", sort: "name", cell: (item) => [nameLink("rollout", item.name), target(item)] },
+    ...values.map((value) => ({ title: groupName(grouping, value), cell: (item) => matrixCell(item, grouping, value) })),
+  ];
+}
+
+function matrixCell({ name, groups }, grouping, value) {
+  const totals = groups.find((one) => one.value === value);
+  if (!totals) return withAttributes(element("span", "cell muted", "–"), { title: "No clusters" });
+  const { states, total } = totals;
+  // A few unreachable clusters are normal in a large fleet, and must not hide the progress of the others.
+  const state = statesIn(states).find((one) => !isStale({ state: one })) ?? "unreachable";
+  const { tone, icon } = STATES[state === "pending" && states.updated ? "updating" : state];
+  const versions = versionsIn(totals).map(([version, count]) => group("span", "message", element("span", version === "unknown" ? "" : "image", version), `\u00a0×${count}`));
+  const stale = (states.unreachable ?? 0) + (states.unknown ?? 0);
+  const summary = describeStates(states);
+  const content = [group("p", "", icon, ...versions), bar(states, total), line(stale ? `◌ ${stale} not reporting` : ""), element("span", "visually-hidden", summary)];
+  return withAttributes(link(viewLink({ rollout: name, group: grouping, value }), `cell tone-${tone}`, ...content), { title: summary });
+}
+
+// ---- One rollout's clusters, or one cluster's rollouts
+
+function placementColumns({ rollout, items }) {
+  // The rollout's status knows why a cluster waits, for example for a cordon or a claim.
+  const messageOf = ({ name, message }) => rollout?.clusters.find((cluster) => cluster.name === name)?.message ?? message;
+  return [
+    { title: rollout ? "Cluster" : "Rollout", sort: "name", cell: ({ name }) => nameLink(rollout ? "cluster" : "rollout", name) },
+    { title: "State", sort: "state", cell: ({ state }) => stateLabel(state) },
+    { title: "Version", sort: "version", cell: versionCell },
+    items.some(({ stage }) => stage) && { title: "Stage", className: "labeled", cell: ({ stage }) => stage },
+    { title: "Status", cell: (item) => [sentenceCase(outcomeText(item)), line(messageOf(item))] },
+    rollout && HEARTBEAT,
+  ];
+}
+
+function outcomeText({ state, intent, outcome, partial }) {
+  if (isStale({ state })) return `last known: ${outcome ? OUTCOMES[outcome] ?? outcome.toLowerCase() : "none"}`;
+  if (state === "updating" && intent === "Rollback") return "rolling back";
+  if (outcome === "Healthy" && partial) return "partially updated";
+  return intent && !outcome ? "no report yet" : OUTCOMES[outcome] ?? "";
+}
+
+function versionCell({ version, images, objects }) {
+  if (images.length > 0 && !objects) return images.map((image) => line(image, "image"));
+  const unchecked = objects?.unchecked ? `, ${objects.unchecked} applied without a health check` : "";
+  return [version ? line(version, "image") : line("unknown"), objects && line(`${objects.ready} of ${plural(objects.total, "object")} ready${unchecked}`)];
+}
+
+// ---- Clusters
+
+function clusterColumns() {
+  return [
+    { title: "Cluster", sort: "name", cell: ({ name, labels }) => [nameLink("cluster", name), shortLine(labelList(labels).join(" · "))] },
+    { title: "State", sort: "state", cell: (item) => [stateLabel(item.state), ...problemLines(item)] },
+    { title: "Rollouts", className: "labeled", cell: assignmentsText },
+    HEARTBEAT,
+    { title: "Nodes ready", className: "labeled", cell: (item) => element("span", item.agent?.readyNodes < item.agent?.nodes ? "tone-bad" : "", nodesText(item)) },
+    { title: "Kubernetes", className: "labeled", cell: ({ agent }) => agent?.kubernetesVersion },
+    { title: "Agent", className: "labeled", cell: ({ agent }) => agent?.agentVersion },
+  ];
+}
+
+function assignmentsText({ assignments: { total, updating, errors } }) {
+  return [`${total} assigned`, errors && `${errors} with errors`, updating && `${updating} in progress`].filter(Boolean).join(", ");
+}
+
+function problemLines({ problem, mismatch, cordoned }) {
+  return [problem && `Blocked: ${problem}`, mismatch, cordoned && "Cordoned"].filter(Boolean).map((text) => line(text));
+}
+
+function clusterCard(cluster) {
+  const facts = Object.entries({
+    "Last heartbeat": heartbeatText(cluster),
+    "Nodes ready": nodesText(cluster),
+    Kubernetes: cluster.agent?.kubernetesVersion,
+    Agent: cluster.agent?.agentVersion,
+    "Cluster ID": cluster.clusterID,
+  }).map(([term, value]) => group("div", "", element("dt", "", term), element("dd", "", value || "unknown")));
+  const labels = labelList(cluster.labels).map((label) => link(viewLink({ view: "clusters", search: label }), "chip", label));
+  const head = group("div", "card-head", element("h2", "", cluster.name), stateLabel(cluster.state, "phase"));
+  return group("article", "card", head, ...problemLines(cluster), group("dl", "facts", ...facts), group("p", "chips", ...labels));
+}

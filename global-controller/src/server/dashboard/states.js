@@ -1,0 +1,146 @@
+// The words, icons and colors of states, phases and waiting reasons.
+
+import { element, sentenceCase } from "./common.js";
+
+// The `state` of a row, most urgent first.
+export const STATES = {
+  attention: { tone: "bad", icon: "▲", text: "needs attention" },
+  approval: { tone: "busy", icon: "◔", text: "awaiting approval" },
+  unreachable: { tone: "neutral", icon: "◌", text: "unreachable" },
+  unknown: { tone: "neutral", icon: "◌", text: "no heartbeat yet" },
+  updating: { tone: "busy", icon: "◐", text: "in progress" },
+  paused: { tone: "busy", icon: "❚❚", text: "paused" },
+  rolledBack: { tone: "bad", icon: "↩", text: "rolled back" },
+  pending: { tone: "neutral", icon: "○", text: "not updated" },
+  updated: { tone: "good", icon: "✓", text: "updated" },
+  reachable: { tone: "good", icon: "●", text: "no errors" },
+};
+
+// The values of ReportOutcome that say more than the state.
+export const OUTCOMES = {
+  Accepted: "assignment accepted",
+  ManagedByGitOps: "reverted by GitOps",
+  ManualPodDeletion: "waiting for manual pod deletion",
+  PreviousChanged: "changed before the update",
+  WorkloadMissing: "workload missing",
+  Rejected: "rejected by the API server",
+  Reverted: "rolled back by the agent",
+  Drifted: "drifted",
+  Contended: "field manager conflict",
+  Withdrawn: "withdrawn",
+};
+
+const PHASES = {
+  Pending: { tone: "neutral", icon: "○" },
+  Progressing: { tone: "busy", icon: "◐" },
+  Verifying: { tone: "busy", icon: "◔" },
+  Paused: { tone: "busy", icon: "❚❚" },
+  Holding: { tone: "bad", icon: "▲" },
+  RollingBack: { tone: "bad", icon: "↩" },
+  RolledBack: { tone: "bad", icon: "↩" },
+  Succeeded: { tone: "good", icon: "✓" },
+  Failed: { tone: "bad", icon: "✕" },
+};
+// The API reports a wait for approval as Holding, but it is a planned stop and not an error.
+const AWAITING_APPROVAL = { tone: "busy", icon: "◔", text: "Awaiting approval" };
+// The phase stays Succeeded when a failure in the rollback window is only reported.
+const DEGRADED = { tone: "bad", icon: "▲", text: "Succeeded, degraded" };
+
+// A title for each value of status.waitingOn.reason (see `WaitingOn` in rollout-core).
+const WAITING_TITLES = {
+  Withdrawal: "Withdrawing assignments",
+  PayloadTooLarge: "Payload too large",
+  Invalid: "Invalid spec",
+  HubRestored: "Hub restored from a backup",
+  StoreRebuilt: "Controller store rebuilt",
+  NoPayload: "Nothing to roll out",
+  TargetMissing: "Target cluster not found",
+  NoMembersSelected: "No clusters selected",
+  StageEmpty: "Stage has no clusters",
+  DependencyNotReady: "Waiting for a dependency",
+  DependencyMissing: "Dependency not found",
+  DependencyFailed: "Dependency failed",
+  DependencyCycle: "Dependency cycle",
+  DegradedAfterSuccess: "Degraded after success",
+  Conflicted: "Conflict with another rollout",
+  Quarantined: "Revision quarantined",
+  RollbackIncomplete: "Rollback incomplete",
+  Rollback: "Rolling back",
+  RollbackBeforeUpdate: "Waiting for the rollback to finish",
+  MemberRollback: "Rolling back a failed cluster",
+  EarlierRollback: "Rolling back an earlier run",
+  Paused: "Paused by a user",
+  HubUnreachable: "Hub unreachable",
+  ProgressDeadlineExceeded: "Progress deadline exceeded",
+  WorkloadMissing: "Workload missing",
+  Rejected: "Change rejected",
+  MemberFailed: "Cluster failed",
+  MemberUnhealthy: "Cluster no longer healthy",
+  MemberDisrupted: "Waiting for pods after scaling or replacement",
+  ClusterMismatch: "Wrong or duplicate cluster",
+  MemberUnreachable: "Cluster unreachable",
+  Cordoned: "Clusters cordoned",
+  RollbackBlocked: "Rollback would fail",
+  AgentTooOld: "Agent too old",
+  StrictTolerance: "Unreachable cluster may have failed",
+  Finishing: "Finishing updates after a failure",
+  MaxFailuresExceeded: "Too many clusters failed",
+  CatchUpHeld: "Catch-up on hold",
+  Deferred: "Update deferred",
+  Heartbeat: "Waiting for heartbeats",
+  Observation: "Waiting for clusters to report their state",
+  ManagedByGitOps: "Workload managed by GitOps",
+  ManualPodDeletion: "Waiting for manual pod deletion",
+  MemberHealth: "Waiting for clusters to become healthy",
+  Pause: "Pause between steps",
+  Approval: "Waiting for approval",
+  Soak: "Soak after the last step",
+  SourceMissing: "Prometheus source not found",
+  SourceNotAllowed: "Prometheus source not allowed",
+  AddressNotAllowed: "Prometheus address not allowed",
+  Measurement: "Waiting for measurements",
+  GateFailed: "Gate failed",
+  GateInconclusive: "Gate inconclusive",
+  GateNoData: "Gate has no data",
+  GateUnconfigured: "No metric source configured",
+  PlaceholderUnresolved: "A query placeholder has no value",
+  QueryRejected: "Query rejected in the preflight",
+  SourceUnreachable: "Source unreachable in the preflight",
+  ControlGroupDegraded: "Control group degraded",
+  Decision: "Waiting for the controller",
+};
+
+export const isDegraded = ({ waitingOn }) => waitingOn?.reason === "DegradedAfterSuccess";
+
+export const waitingTitle = (waiting) => (waiting ? WAITING_TITLES[waiting.reason] ?? sentenceCase(waiting.reason) : "");
+
+export function phaseBadge(data) {
+  const awaitsApproval = data.phase === "Holding" && data.waitingOn?.reason === "Approval";
+  const phase = awaitsApproval ? AWAITING_APPROVAL : isDegraded(data) ? DEGRADED : PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
+  const paused = data.paused && data.phase !== "Paused" ? ", paused" : "";
+  const tone = data.state === "attention" ? "bad" : phase.tone;
+  return element("span", `phase tone-${tone}`, `${phase.icon} ${phase.text ?? sentenceCase(data.phase ?? "New")}${paused}`);
+}
+
+export function stateLabel(state, className = "state") {
+  const { tone, icon, text } = STATES[state];
+  return element("span", `${className} tone-${tone}`, `${icon} ${sentenceCase(text)}`);
+}
+
+// Returns the states that occur in `counts`, most urgent first.
+export const statesIn = (counts) => Object.keys(STATES).filter((state) => counts[state]);
+
+export function describeStates(counts) {
+  const describe = (state) => `${counts[state]} ${state === "attention" && counts[state] > 1 ? "need attention" : STATES[state].text}`;
+  return statesIn(counts).map(describe).join(", ");
+}
+
+// Returns the most common versions of a group and the remainder, as [text, clusters].
+export function versionsIn({ versions, total }) {
+  const others = versions.reduce((rest, [, count]) => rest - count, total);
+  return [...versions.map(([version, count]) => [version ?? "unknown", count]), ...(others > 0 ? [["others", others]] : [])];
+}
+
+export function groupName(grouping, value) {
+  return value || (grouping === "stage" ? "No stage" : "No label");
+}

@@ -1,0 +1,301 @@
+//! The intermediate results that pages share: totals per rollout and per member, but nothing per pair of them.
+//!
+//! A result is computed when a page first needs it, and dropped when a notification affects it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crds::ClusterScopeRolloutStatus;
+use rollout_core::{Map, MemberInfo, Reachability};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::placement::{GroupTotals, Placement, group_totals, members_of};
+use super::query::{Grouping, PageKind, Row as _};
+use super::types::{AssignmentCounts, ClusterRow, RolloutView};
+use crate::cache::bus::{DirtySet, Subscription};
+use crate::cache::hub::HubRollout;
+use crate::cache::{Caches, Snapshot};
+use crate::server::auth::visibility::Visibility;
+
+/// Interval at which statuses are read again without a notification, because a few depend on the time.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// Labels with more values than this cannot be used for grouping. Enough for a country's states.
+const MAX_GROUPS: usize = 60;
+/// Maximum number of labels offered for grouping.
+const MAX_LABELS: usize = 50;
+/// Maximum number of cached matrix rows: 20 pages.
+const MAX_CACHED_TOTALS: usize = 500;
+/// Maximum number of visibilities with cached results. Each takes up to 2 MiB at 10,000 members.
+const MAX_CACHED_SCOPES: usize = 16;
+/// If more members than this change at once, matrix rows are dropped without checking whether they are affected.
+const MAX_COMPARED_MEMBERS: usize = 50;
+
+pub(super) struct Index {
+    pub caches: Arc<Caches>,
+    pub members: Map<MemberInfo>,
+    changes: Subscription,
+    resync_at: Instant,
+    /// Increases with every batch of changes.
+    generation: u64,
+    /// The generation in which a member last changed.
+    members_changed_in: u64,
+    /// By UID.
+    rollouts: HashMap<String, CachedRollout>,
+    /// By rollout UID and grouping.
+    totals: HashMap<(String, Grouping), Arc<[GroupTotals]>>,
+    scopes: HashMap<Visibility, Scope>,
+}
+
+struct CachedRollout {
+    view: Arc<RolloutView>,
+    status: ClusterScopeRolloutStatus,
+    built_in: u64,
+    checked_in: u64,
+}
+
+/// The results that depend on which rollouts a user may see.
+#[derive(Default)]
+struct Scope {
+    fleet: Option<Arc<Fleet>>,
+    assignments: HashMap<String, AssignmentCounts>,
+}
+
+/// The members that a user may see.
+#[derive(Default, Serialize)]
+pub(super) struct Fleet {
+    total: usize,
+    unreachable: usize,
+    unknown: usize,
+    /// The label keys that can be used for grouping, the most useful first.
+    pub labels: Vec<String>,
+    /// `None` for all members.
+    #[serde(skip)]
+    names: Option<BTreeSet<String>>,
+}
+
+impl Fleet {
+    fn of(members: &Map<MemberInfo>, names: Option<BTreeSet<String>>) -> Self {
+        let mut fleet = Self { names, ..Self::default() };
+        let mut labels = BTreeMap::<&String, BTreeSet<&String>>::new();
+        for (name, info) in members.iter() {
+            if !fleet.includes(name) {
+                continue;
+            }
+            fleet.total += 1;
+            fleet.unreachable += usize::from(info.reachable == Reachability::Unreachable);
+            fleet.unknown += usize::from(info.reachable == Reachability::Unknown);
+            for (key, value) in info.labels.iter().filter(|(key, _)| !key.starts_with("rollout.example.com/")) {
+                let values = labels.entry(key).or_default();
+                if values.len() <= MAX_GROUPS {
+                    values.insert(value);
+                }
+            }
+        }
+        let mut labels: Vec<_> = labels.into_iter().filter(|(_, values)| values.len() <= MAX_GROUPS).collect();
+        labels.sort_by_key(|(key, values)| (values.len() == 1, !key.ends_with("region"), values.len()));
+        fleet.labels = labels.into_iter().take(MAX_LABELS).map(|(key, _)| key.clone()).collect();
+        fleet
+    }
+
+    pub fn includes(&self, member: &str) -> bool {
+        self.names.as_ref().is_none_or(|names| names.contains(member))
+    }
+}
+
+impl Index {
+    pub fn new(caches: Arc<Caches>) -> Self {
+        Self {
+            changes: caches.bus.subscribe(),
+            caches,
+            members: Map::new(),
+            resync_at: Instant::now(),
+            generation: 0,
+            members_changed_in: 0,
+            rollouts: HashMap::new(),
+            totals: HashMap::new(),
+            scopes: HashMap::new(),
+        }
+    }
+
+    /// Drops the results that the changes since the last call affect.
+    pub fn apply_changes(&mut self) {
+        let (dirty, now) = (self.changes.take_dirty(), Instant::now());
+        if dirty == DirtySet::default() && now < self.resync_at {
+            return;
+        }
+        self.resync_at = now + RESYNC_INTERVAL;
+        self.generation += 1;
+        let previous = std::mem::replace(&mut self.members, self.caches.member_facts());
+        if dirty.everything {
+            self.rollouts.clear();
+            self.totals.clear();
+            self.scopes.clear();
+        }
+        self.totals.retain(|(uid, _), _| !dirty.rollouts.contains(uid));
+        let changed_rollouts: Vec<_> = dirty.rollouts.iter().map(|uid| self.rollouts.remove(uid)).collect();
+        // Compare the facts themselves, because they may be newer than the notifications.
+        let changed_members = changed_members(&previous, &self.members);
+        if !changed_members.is_empty() {
+            self.members_changed_in = self.generation;
+            self.drop_affected_totals(&previous, &changed_members);
+        }
+        for (visibility, scope) in &mut self.scopes {
+            let may_see =
+                |one: &Option<CachedRollout>| one.as_ref().is_none_or(|one| visibility.includes(&one.view.name));
+            if !changed_members.is_empty() || (*visibility != Visibility::All && changed_rollouts.iter().any(may_see)) {
+                scope.fleet = None;
+            }
+            if !changed_rollouts.is_empty() {
+                scope.assignments.retain(|_, counts| !counts.is_provisional());
+            }
+            let assigned = dirty.assignments.iter().map(|(member, _)| member);
+            for member in assigned.chain(&dirty.workloads).chain(&changed_members) {
+                scope.assignments.remove(member);
+            }
+        }
+    }
+
+    /// Drops the totals in which one of the changed members now has another group or state.
+    fn drop_affected_totals(&mut self, previous: &Map<MemberInfo>, changed: &[String]) {
+        if changed.len() > MAX_COMPARED_MEMBERS {
+            return self.totals.clear();
+        }
+        let mut totals = std::mem::take(&mut self.totals);
+        totals.retain(|(uid, grouping), _| {
+            let positions = |snapshot: &Snapshot| -> Vec<_> {
+                let placements = changed.iter().map(|member| Placement::of(snapshot, member));
+                placements.map(|one| one.map(|one| (one.group(grouping).to_owned(), one.state()))).collect()
+            };
+            self.snapshot(uid).is_some_and(|mut snapshot| {
+                let current = positions(&snapshot);
+                snapshot.inputs.members = previous.clone();
+                current == positions(&snapshot)
+            })
+        });
+        self.totals = totals;
+    }
+
+    /// Returns a number that changes whenever the page may have changed.
+    pub fn generation_of(&mut self, kind: &PageKind) -> u64 {
+        let PageKind::Rollout(name) = kind else { return self.generation };
+        let cached = self.rollout(name).and_then(|view| self.rollouts.get(&view.uid));
+        cached.map_or(self.generation, |cached| cached.built_in.max(self.members_changed_in))
+    }
+
+    pub fn snapshot(&self, uid: &str) -> Option<Snapshot> {
+        self.caches.catch_panic(uid, || self.caches.snapshot(uid, &self.members))
+    }
+
+    fn objects(&self, visibility: &Visibility) -> Vec<Arc<HubRollout>> {
+        let hub = self.caches.hub.read();
+        hub.rollouts().filter(|(name, _)| visibility.includes(name)).map(|(_, object)| Arc::clone(object)).collect()
+    }
+
+    pub fn snapshots(&self, visibility: &Visibility) -> Vec<Snapshot> {
+        self.objects(visibility).iter().filter_map(|object| self.snapshot(object.metadata.uid.as_ref()?)).collect()
+    }
+
+    pub fn rollouts(&mut self, visibility: &Visibility) -> Vec<Arc<RolloutView>> {
+        self.objects(visibility).iter().filter_map(|object| self.view_of(object)).collect()
+    }
+
+    pub fn rollout(&mut self, name: &str) -> Option<Arc<RolloutView>> {
+        let object = self.caches.hub.read().rollout(name).cloned()?;
+        self.view_of(&object)
+    }
+
+    fn view_of(&mut self, object: &HubRollout) -> Option<Arc<RolloutView>> {
+        let (uid, generation) = (object.metadata.uid.as_ref()?, self.generation);
+        if let Some(cached) = self.rollouts.get(uid).filter(|cached| cached.checked_in == generation) {
+            return Some(Arc::clone(&cached.view));
+        }
+        let summary = self.caches.summary(uid, &self.members);
+        // There is no summary while the spec waits for validation. The rollout must stay listed, and can be aborted.
+        let unpublished = ClusterScopeRolloutStatus::default();
+        let status = summary.as_ref().map(|summary| &summary.status).or(object.status.as_ref()).unwrap_or(&unpublished);
+        if let Some(cached) = self.rollouts.get_mut(uid).filter(|cached| cached.status == *status) {
+            cached.checked_in = generation;
+            return Some(Arc::clone(&cached.view));
+        }
+        let conditions = summary.as_ref().map_or(&[][..], |summary| &summary.conditions);
+        let mirror = self.caches.mirror.read();
+        let run = mirror.rollout(uid).and_then(|stored| stored.state.run());
+        let view = Arc::new(RolloutView::of(object, run, status.clone(), conditions));
+        drop(mirror);
+        let cached = CachedRollout {
+            view: Arc::clone(&view),
+            status: status.clone(),
+            built_in: generation,
+            checked_in: generation,
+        };
+        self.rollouts.insert(uid.clone(), cached);
+        Some(view)
+    }
+
+    pub fn totals(&mut self, uid: &str, grouping: &Grouping) -> Arc<[GroupTotals]> {
+        let key = (uid.to_owned(), grouping.clone());
+        if let Some(totals) = self.totals.get(&key) {
+            return Arc::clone(totals);
+        }
+        if self.totals.len() >= MAX_CACHED_TOTALS {
+            self.totals.clear();
+        }
+        let totals = self.snapshot(uid).map(|snapshot| group_totals(&snapshot, grouping)).unwrap_or_default();
+        Arc::clone(self.totals.entry(key).or_insert(totals.into()))
+    }
+
+    pub fn fleet(&mut self, visibility: &Visibility) -> Arc<Fleet> {
+        if let Some(fleet) = &self.scope(visibility).fleet {
+            return Arc::clone(fleet);
+        }
+        let names = (*visibility != Visibility::All).then(|| {
+            let snapshots = self.snapshots(visibility);
+            let mut names = BTreeSet::new();
+            names.extend(snapshots.iter().flat_map(members_of));
+            names.into_iter().cloned().collect()
+        });
+        let fleet = Arc::new(Fleet::of(&self.members, names));
+        Arc::clone(self.scope(visibility).fleet.insert(fleet))
+    }
+
+    /// Returns the rows of these members, counting only the assignments that the user may see.
+    pub fn clusters<'a>(
+        &mut self,
+        members: impl Iterator<Item = (&'a String, &'a MemberInfo)>,
+        visibility: &Visibility,
+    ) -> Vec<ClusterRow<'a>> {
+        let mirror = Arc::clone(&self.caches.mirror);
+        let cached = &mut self.scope(visibility).assignments;
+        let rows = members.map(|(name, info)| {
+            // Lock the mirror for one member at a time, so that commits do not wait for the whole fleet.
+            let count = || AssignmentCounts::of(name, &mirror.read(), visibility);
+            ClusterRow { name, info, assignments: *cached.entry(name.clone()).or_insert_with(count) }
+        });
+        rows.collect()
+    }
+
+    fn scope(&mut self, visibility: &Visibility) -> &mut Scope {
+        if self.scopes.len() >= MAX_CACHED_SCOPES && !self.scopes.contains_key(visibility) {
+            self.scopes.retain(|visibility, _| *visibility == Visibility::All);
+        }
+        self.scopes.entry(visibility.clone()).or_default()
+    }
+}
+
+/// Returns the members that were added, changed or removed.
+fn changed_members(previous: &Map<MemberInfo>, current: &Map<MemberInfo>) -> Vec<String> {
+    if previous == current {
+        return Vec::new();
+    }
+    let (mut changed, mut previous) = (Vec::new(), previous.iter().peekable());
+    for (name, info) in current.iter() {
+        changed.extend(std::iter::from_fn(|| previous.next_if(|(old, _)| *old < name)).map(|(old, _)| old.clone()));
+        if previous.next_if(|(old, _)| *old == name).is_none_or(|(_, old)| !std::ptr::eq(old, info) && old != info) {
+            changed.push(name.clone());
+        }
+    }
+    changed.extend(previous.map(|(old, _)| old.clone()));
+    changed
+}

@@ -1,0 +1,101 @@
+//! Builds the JSON of each page. Every page has one table, and contains only what its user may see.
+
+use serde_json::{Value, json};
+
+use super::index::{Fleet, Index};
+use super::placement::{Placement, has_member, placements};
+use super::query::{Grouping, PageKind, PageQuery, PageRequest, ROW_LIMITS, Table};
+
+/// Default and maximum number of rollouts in the matrix. Each one that changed costs a pass over its members.
+const MATRIX_LIMITS: (usize, usize) = (25, 25);
+
+pub(super) struct Page {
+    pub body: Value,
+    /// The members whose heartbeat ages the page shows.
+    pub members: Vec<String>,
+}
+
+/// The object does not exist, or the user may not see it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} '{1}' not found")]
+pub(crate) struct NotFound(&'static str, String);
+
+pub(super) fn render(index: &mut Index, request: &PageRequest) -> Result<Page, NotFound> {
+    let fleet = index.fleet(&request.visibility);
+    let mut page = match &request.kind {
+        PageKind::Rollouts => rollout_list(index, request),
+        PageKind::Matrix => matrix(index, request, &fleet),
+        PageKind::Clusters => cluster_list(index, request, &fleet),
+        PageKind::Rollout(name) => {
+            rollout(index, request, &fleet, name).ok_or_else(|| NotFound("rollout", name.clone()))?
+        }
+        PageKind::Cluster(name) => {
+            cluster(index, request, &fleet, name).ok_or_else(|| NotFound("cluster", name.clone()))?
+        }
+    };
+    page.body["fleet"] = json!(*fleet);
+    Ok(page)
+}
+
+fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
+    let table = Table::select(index.rollouts(visibility), query, ROW_LIMITS);
+    Page { body: table.to_json(|view| view.to_list_item()), members: Vec::new() }
+}
+
+fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
+    let rollouts = index.rollouts(visibility);
+    let staged = rollouts.iter().filter(|view| !view.stages.is_empty()).count();
+    let grouping = select_grouping(query, fleet, staged * 2 > rollouts.len());
+    let mut body = Table::select(rollouts, query, MATRIX_LIMITS).to_json(|view| {
+        let mut item = view.to_list_item();
+        item["groups"] = json!(*index.totals(&view.uid, &grouping));
+        item
+    });
+    body["group"] = json!(grouping);
+    Page { body, members: Vec::new() }
+}
+
+fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) -> Option<Page> {
+    let PageRequest { query, visibility, .. } = request;
+    let view = index.rollout(name).filter(|_| visibility.includes(name))?;
+    let (snapshot, grouping) = (index.snapshot(&view.uid), select_grouping(query, fleet, !view.stages.is_empty()));
+    let rows = snapshot.iter().flat_map(placements);
+    let rows = rows.filter(|row| query.value.as_ref().is_none_or(|value| value == row.group(&grouping)));
+    let table = Table::select(rows, query, ROW_LIMITS);
+    let mut body = table.to_json(Placement::to_json);
+    body["rollout"] = json!(*view);
+    body["groups"] = json!(*index.totals(&view.uid, &grouping));
+    body["group"] = json!(grouping);
+    Some(Page { body, members: table.names() })
+}
+
+fn cluster_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
+    let members = index.members.clone();
+    let rows = index.clusters(members.iter().filter(|(name, _)| fleet.includes(name)), visibility);
+    let table = Table::select(rows, query, ROW_LIMITS);
+    Page { body: table.to_json(|row| row.to_json(&index.caches.mirror.read())), members: table.names() }
+}
+
+fn cluster(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) -> Option<Page> {
+    let (PageRequest { query, visibility, .. }, members) = (request, index.members.clone());
+    let member = members.get_key_value(name).filter(|_| fleet.includes(name));
+    let cluster = index.clusters(member.into_iter(), visibility).pop()?;
+    let snapshots = index.snapshots(visibility);
+    let rows = snapshots.iter().filter(|snapshot| has_member(snapshot, name)).filter_map(|snapshot| {
+        let mut row = Placement::of(snapshot, name)?;
+        row.name = &snapshot.state.header.name;
+        Some(row)
+    });
+    let mut body = Table::select(rows, query, ROW_LIMITS).to_json(Placement::to_json);
+    body["cluster"] = cluster.to_json(&index.caches.mirror.read());
+    Some(Page { body, members: vec![name.to_owned()] })
+}
+
+/// Returns the requested grouping, or the default if there is none or its label has too many values.
+fn select_grouping(query: &PageQuery, fleet: &Fleet, prefer_stages: bool) -> Grouping {
+    match &query.group {
+        Some(Grouping::Stage) => Grouping::Stage,
+        Some(Grouping::Label(key)) if fleet.labels.contains(key) => Grouping::Label(key.clone()),
+        _ => fleet.labels.first().filter(|_| !prefer_stages).cloned().map_or(Grouping::Stage, Grouping::Label),
+    }
+}

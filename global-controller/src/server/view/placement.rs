@@ -1,0 +1,196 @@
+//! The state and version of one rollout on one member, and their totals per group of members.
+//!
+//! A placement borrows from a snapshot and is never stored.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::{Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle};
+use rollout_core::{MemberInfo, MemberPhase};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::query::{Grouping, Row, Sort, State, label_text, natural_key};
+use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error, version_of};
+use crate::cache::Snapshot;
+
+/// Maximum number of versions listed per group. With overrides, every member may have its own.
+const MAX_VERSIONS: usize = 3;
+/// Maximum number of images listed per member.
+const MAX_IMAGES: usize = 4;
+
+/// Returns the members that a rollout's latest run includes or that have an assignment.
+pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&String> {
+    snapshot.state.planned_members().iter().chain(snapshot.inputs.assignments.keys()).collect()
+}
+
+/// Returns true if [`members_of`] includes the member.
+pub(super) fn has_member(snapshot: &Snapshot, member: &str) -> bool {
+    snapshot.inputs.assignments.contains_key(member) || snapshot.state.planned_members().iter().any(|one| one == member)
+}
+
+/// Returns a rollout's placements, named by member.
+pub(super) fn placements(snapshot: &Snapshot) -> impl Iterator<Item = Placement<'_>> {
+    members_of(snapshot).into_iter().filter_map(|member| Placement::of(snapshot, member))
+}
+
+/// One rollout on one member.
+pub(super) struct Placement<'a> {
+    /// The name of the row: the member's in the table of a rollout, and the rollout's in the table of a member.
+    pub name: &'a str,
+    member: &'a str,
+    info: &'a MemberInfo,
+    snapshot: &'a Snapshot,
+    /// The report for the current assignment.
+    report: Option<&'a RolloutAssignmentStatus>,
+    state: State,
+    version: Option<String>,
+}
+
+impl<'a> Placement<'a> {
+    /// Returns `None` if the member does not exist.
+    pub fn of(snapshot: &'a Snapshot, member: &'a str) -> Option<Self> {
+        let info = snapshot.inputs.members.get(member)?;
+        let report = snapshot.inputs.report(member).map(|(_, report)| report);
+        let outcome = report.map(|report| report.outcome);
+        let state = connection_state(info).unwrap_or_else(|| progress_state(snapshot.state.phase_of(member), outcome));
+        let placement = Self { name: member, member, info, snapshot, report, state, version: None };
+        Some(Self { version: placement.find_version(), ..placement })
+    }
+
+    /// Returns the member's group. Empty if the member lacks the label or the rollout has no stages.
+    pub fn group(&self, grouping: &Grouping) -> &'a str {
+        match grouping {
+            Grouping::Stage => self.snapshot.state.stage_of(self.member, &self.snapshot.inputs),
+            Grouping::Label(key) => self.info.labels.get(key).map_or("", String::as_str),
+        }
+    }
+
+    /// Returns the last observation, which may precede the current assignment.
+    fn observed(&self) -> Option<&'a WorkloadObservation> {
+        self.snapshot.inputs.reports.get(self.member)?.workload.as_ref()
+    }
+
+    /// Returns the reported images, without those of containers that the rollout does not change.
+    fn images(&self) -> Vec<&'a str> {
+        let Some(observed) = self.observed() else { return Vec::new() };
+        let payload = self.snapshot.state.run().and_then(|run| run.payload.workload());
+        let is_changed = |container: &String| payload.is_some_and(|payload| payload.images.contains_key(container));
+        let has_changed = observed.images.keys().any(is_changed);
+        let images = observed.images.iter().filter(|(container, _)| !has_changed || is_changed(container));
+        images.map(|(_, image)| image.as_str()).take(MAX_IMAGES).collect()
+    }
+
+    /// Returns the reported image tags. For manifests and fields, returns the revision that the agent reports as
+    /// applied, or else the last one that was healthy.
+    fn find_version(&self) -> Option<String> {
+        let spec = &self.snapshot.inputs.assignments.get(self.member)?.spec;
+        if spec.manifests.is_none() {
+            return version_of(self.images());
+        }
+        let revision = match (spec.intent, self.report.map(|report| report.outcome)) {
+            (_, Some(ReportOutcome::Drifted | ReportOutcome::Contended | ReportOutcome::WorkloadMissing)) => {
+                return None;
+            }
+            (
+                Intent::Apply,
+                Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion),
+            ) => &spec.revision,
+            _ => self.snapshot.state.members.get(self.member)?.healthy_revision.as_ref()?,
+        };
+        Some(revision.short().to_owned())
+    }
+
+    fn message(&self) -> &'a str {
+        let problem = self.info.problem.as_deref().or(self.info.mismatch.as_deref());
+        problem.unwrap_or_else(|| self.report.map_or("", |report| &report.message))
+    }
+
+    pub fn to_json(&self) -> Value {
+        let spec = self.snapshot.inputs.assignments.get(self.member).map(|assignment| &assignment.spec);
+        let objects = self.observed().filter(|_| spec.is_some_and(|spec| spec.manifests.is_some()));
+        json!({
+            "name": self.name,
+            "state": self.state,
+            "stage": self.group(&Grouping::Stage),
+            "version": self.version,
+            "images": self.images(),
+            "objects": objects.map(|seen| json!({"total": seen.desired, "ready": seen.ready, "unchecked": seen.unchecked})),
+            "intent": spec.map(|spec| spec.intent),
+            "outcome": self.report.map(|report| report.outcome),
+            "partial": self.observed().is_some_and(|observed| observed.partial),
+            "message": truncate_middle(self.message(), MAX_MESSAGE_CHARS),
+        })
+    }
+}
+
+/// Returns the state of a reachable member. A healthy report alone does not make it updated, because the report may be
+/// for an earlier run or for a rollback.
+pub(super) fn progress_state(phase: MemberPhase, outcome: Option<ReportOutcome>) -> State {
+    match (phase, outcome) {
+        (MemberPhase::Skipped, _) => State::Pending,
+        (_, Some(outcome)) if is_error(outcome) => State::Attention,
+        (MemberPhase::Unhealthy { .. }, _) => State::Attention,
+        (MemberPhase::Healthy { .. }, Some(ReportOutcome::Healthy)) => State::Updated,
+        (MemberPhase::RolledBack { .. }, _) => State::RolledBack,
+        (MemberPhase::Planned | MemberPhase::Observing | MemberPhase::Withdrawing, _) => State::Pending,
+        _ => State::Updating,
+    }
+}
+
+impl Row for Placement<'_> {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn state(&self) -> State {
+        self.state
+    }
+
+    fn search_text(&self) -> String {
+        format!(
+            "{}stage={} version={} {} {} {}",
+            label_text(&self.info.labels),
+            self.group(&Grouping::Stage),
+            self.version.as_deref().unwrap_or("unknown"),
+            self.images().join(" "),
+            self.report.map_or("", |report| report.outcome.as_str()),
+            self.message()
+        )
+    }
+
+    fn compare(&self, other: &Self, _: Sort) -> Ordering {
+        self.version.as_deref().map(natural_key).cmp(&other.version.as_deref().map(natural_key))
+    }
+}
+
+/// The totals of one rollout in one group of members: a cell of the matrix, or a row of the fleet grid.
+#[derive(Debug, Serialize)]
+pub(super) struct GroupTotals {
+    value: String,
+    total: usize,
+    states: BTreeMap<State, usize>,
+    /// The most common versions, as (version, members). The version is null if it is unknown.
+    versions: Vec<(Option<String>, usize)>,
+}
+
+/// Returns the totals of each group that has members, in the order of the stages or by label value.
+pub(super) fn group_totals(snapshot: &Snapshot, grouping: &Grouping) -> Vec<GroupTotals> {
+    let mut groups = BTreeMap::<&str, (BTreeMap<State, usize>, BTreeMap<_, usize>)>::new();
+    for placement in placements(snapshot) {
+        let (states, versions) = groups.entry(placement.group(grouping)).or_default();
+        *states.entry(placement.state).or_default() += 1;
+        *versions.entry(placement.version).or_default() += 1;
+    }
+    let run = snapshot.state.run().filter(|_| *grouping == Grouping::Stage);
+    let position = |value: &str| run?.stages.iter().position(|stage| stage.name == value);
+    let mut groups: Vec<_> = groups.into_iter().collect();
+    groups.sort_by_key(|&(value, _)| (position(value), natural_key(value)));
+    let totals = groups.into_iter().map(|(value, (states, versions))| {
+        let mut versions: Vec<_> = versions.into_iter().collect();
+        versions.sort_by_key(|(_, count)| Reverse(*count));
+        let versions = versions.iter().take(MAX_VERSIONS).cloned().collect();
+        GroupTotals { value: value.to_owned(), total: states.values().sum(), states, versions }
+    });
+    totals.collect()
+}

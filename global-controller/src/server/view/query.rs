@@ -1,0 +1,201 @@
+//! The request for a page, and the searching, sorting and paging that all tables share.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::server::auth::visibility::Visibility;
+
+/// Default and maximum number of rows of a table.
+pub(super) const ROW_LIMITS: (usize, usize) = (50, 100);
+/// Maximum length of a search in bytes. Every word is compared with every row.
+const MAX_SEARCH_BYTES: usize = 400;
+
+/// Everything that determines the content of a page.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct PageRequest {
+    pub kind: PageKind,
+    pub query: PageQuery,
+    pub visibility: Visibility,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum PageKind {
+    Rollouts,
+    Matrix,
+    Rollout(String),
+    Clusters,
+    Cluster(String),
+}
+
+/// The query parameters of a page. `docs/operations/dashboard.md` describes them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(default)]
+pub(crate) struct PageQuery {
+    pub watch: bool,
+    pub(super) search: Search,
+    pub(super) state: Option<State>,
+    pub(super) sort: Sort,
+    pub(super) reverse: bool,
+    pub(super) offset: usize,
+    pub(super) limit: Option<usize>,
+    pub(super) group: Option<Grouping>,
+    /// On the page of a rollout, lists only the members of this group.
+    pub(super) value: Option<String>,
+}
+
+/// The state of a row, most urgent first. Each table uses some of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum State {
+    Attention,
+    Approval,
+    Unreachable,
+    Unknown,
+    Updating,
+    Paused,
+    RolledBack,
+    Pending,
+    Updated,
+    Reachable,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Sort {
+    #[default]
+    State,
+    Name,
+    Version,
+    Progress,
+    Started,
+}
+
+/// How members are grouped. Written as `stage` or `label:KEY`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(super) enum Grouping {
+    Stage,
+    Label(String),
+}
+
+impl TryFrom<String> for Grouping {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        match text.strip_prefix("label:") {
+            Some(key) => Ok(Self::Label(key.to_owned())),
+            None if text == "stage" => Ok(Self::Stage),
+            None => Err("expected stage or label:KEY"),
+        }
+    }
+}
+
+impl From<Grouping> for String {
+    fn from(grouping: Grouping) -> Self {
+        match grouping {
+            Grouping::Stage => "stage".to_owned(),
+            Grouping::Label(key) => format!("label:{key}"),
+        }
+    }
+}
+
+/// Words that must all match, ignoring case. `KEY=VALUE` matches a whole label, and other words match any part of a row.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct Search(Vec<String>);
+
+impl TryFrom<String> for Search {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        if text.len() > MAX_SEARCH_BYTES {
+            return Err(format!("longer than {MAX_SEARCH_BYTES} bytes"));
+        }
+        Ok(Self(text.split_whitespace().map(str::to_lowercase).collect()))
+    }
+}
+
+impl Search {
+    fn matches(&self, row: &impl Row) -> bool {
+        if self.0.is_empty() {
+            return true;
+        }
+        let text = format!("{} {}", row.name(), row.search_text()).to_lowercase();
+        self.0.iter().all(|word| {
+            if word.contains('=') && !word.ends_with('=') {
+                text.split_whitespace().any(|label| label == word)
+            } else {
+                text.contains(word)
+            }
+        })
+    }
+}
+
+/// Formats labels for [`Row::search_text`].
+pub(super) fn label_text(labels: &BTreeMap<String, String>) -> String {
+    labels.iter().flat_map(|(key, value)| [key, "=", value, " "]).collect()
+}
+
+/// A row of a table.
+pub(super) trait Row {
+    fn name(&self) -> &str;
+    fn state(&self) -> State;
+    /// Returns the searchable text other than the name.
+    fn search_text(&self) -> String;
+    /// Compares by a column other than the name and the state.
+    fn compare(&self, other: &Self, sort: Sort) -> Ordering;
+}
+
+/// Returns a sort key that puts `store-9` before `store-10`.
+pub(super) fn natural_key(name: &str) -> (&str, usize, &str) {
+    (name.trim_end_matches(|character: char| character.is_ascii_digit()), name.len(), name)
+}
+
+/// One page of a table.
+pub(super) struct Table<R> {
+    pub rows: Vec<R>,
+    /// The number of rows that match the search, by state.
+    states: BTreeMap<State, usize>,
+    /// The number of rows that match the search and the state.
+    total: usize,
+    offset: usize,
+    limit: usize,
+}
+
+impl<R: Row> Table<R> {
+    /// Filters, sorts and pages the rows. `limits` are the default and the maximum page size.
+    pub fn select(rows: impl IntoIterator<Item = R>, query: &PageQuery, limits: (usize, usize)) -> Self {
+        let mut rows: Vec<R> = rows.into_iter().filter(|row| query.search.matches(row)).collect();
+        let mut states = BTreeMap::new();
+        for row in &rows {
+            *states.entry(row.state()).or_default() += 1;
+        }
+        rows.retain(|row| query.state.is_none_or(|state| state == row.state()));
+        rows.sort_by(|left, right| {
+            let order = match query.sort {
+                Sort::State => left.state().cmp(&right.state()),
+                Sort::Name => Ordering::Equal,
+                sort => left.compare(right, sort),
+            };
+            order.then_with(|| natural_key(left.name()).cmp(&natural_key(right.name())))
+        });
+        if query.reverse {
+            rows.reverse();
+        }
+        let (total, offset, limit) = (rows.len(), query.offset, query.limit.unwrap_or(limits.0).clamp(1, limits.1));
+        Self { rows: rows.into_iter().skip(offset).take(limit).collect(), states, total, offset, limit }
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        self.rows.iter().map(|row| row.name().to_owned()).collect()
+    }
+
+    pub fn to_json(&self, item: impl FnMut(&R) -> Value) -> Value {
+        let mut body = json!({"states": self.states, "total": self.total, "offset": self.offset, "limit": self.limit});
+        body["items"] = self.rows.iter().map(item).collect();
+        body
+    }
+}
