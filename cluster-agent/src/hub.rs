@@ -8,7 +8,9 @@ pub mod accept;
 pub mod admission;
 pub mod heartbeat;
 pub mod identity;
+mod inbox;
 pub mod lines;
+mod link;
 pub mod outbox;
 pub mod problems;
 mod progress;
@@ -91,6 +93,7 @@ pub struct HubClient {
     binding: parking_lot::Mutex<String>,
     /// Notified when the hub does not accept that binding.
     binding_refused: tokio::sync::Notify,
+    link: link::StreamLink,
 }
 
 impl HubClient {
@@ -102,6 +105,7 @@ impl HubClient {
             preferred_index: AtomicUsize::new(0),
             binding: parking_lot::Mutex::default(),
             binding_refused: tokio::sync::Notify::new(),
+            link: link::StreamLink::default(),
         }
     }
 

@@ -4,6 +4,7 @@
 //! twice. The assignment fence ([`crds::Fence`]), which orders assignments by epoch and generation, makes duplicates
 //! harmless.
 
+mod backlog;
 pub(crate) mod manifests;
 pub(crate) mod stream;
 pub(crate) mod webhook;
@@ -36,4 +37,9 @@ fn min_epoch(store: &Store, stored_epoch: Option<i64>) -> i64 {
 fn has_current_binding(mirror: &Mirror, recipient: &str, assignment: &RolloutAssignment) -> bool {
     let record = mirror.bindings.record(recipient);
     record.is_none_or(|record| record.binding.serial == assignment.spec.binding.serial && record.duplicate_of.is_none())
+}
+
+/// Encodes a message as JSON, which cannot fail for plain data.
+fn encode(message: &impl serde::Serialize) -> String {
+    serde_json::to_string(message).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crds::{AssignedWorkload, Intent, RolloutAssignment, RolloutAssignmentSpec};
+use crds::{AssignedWorkload, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec};
 use kube::ResourceExt as _;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use tokio::sync::watch;
@@ -68,6 +68,11 @@ impl AssignmentCache {
         self.store.get(&ObjectRef::new(rollout))
     }
 
+    /// Returns true if the rollout is assigned a rollback that has no result yet.
+    pub fn is_rolling_back(&self, rollout: &str) -> bool {
+        self.get(rollout).is_some_and(|assignment| assignment.spec.intent == Intent::Rollback && is_active(&assignment))
+    }
+
     /// Returns the targets of all assignments.
     pub fn targets(&self) -> BTreeSet<Target> {
         self.all().iter().map(|assignment| Target::from(&assignment.spec)).collect()
@@ -101,6 +106,12 @@ impl AssignmentCache {
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
+}
+
+/// Returns true if the assignment has no result yet.
+pub fn is_active(assignment: &RolloutAssignment) -> bool {
+    let status = assignment.status.as_ref().filter(|status| status.fence == assignment.spec.fence);
+    status.is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing))
 }
 
 /// Returns true if the assignment applies the object or sets its images.

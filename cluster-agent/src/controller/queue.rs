@@ -77,9 +77,10 @@ impl Schedule {
         self.not_before.remove(name);
     }
 
-    fn next(&mut self, now: Instant) -> NextItem {
+    fn next(&mut self, now: Instant, is_urgent: impl Fn(&str) -> bool) -> NextItem {
         let idle = self.due.iter().filter(|(name, _)| !self.running.contains(*name));
-        let Some((name, due)) = idle.min_by_key(|(_, due)| **due) else { return NextItem::Never };
+        let first = idle.min_by_key(|(name, due)| (**due > now || !is_urgent(name), **due));
+        let Some((name, due)) = first else { return NextItem::Never };
         if *due > now {
             return NextItem::At(*due);
         }
@@ -157,10 +158,11 @@ impl WorkQueue {
         self.changed.notify_one();
     }
 
-    /// Waits for the next assignment. The caller must [finish](Self::finish) each one.
-    pub async fn next(&self) -> String {
+    /// Waits for the next assignment. Of those that are due, urgent ones come first. The caller
+    /// must [finish](Self::finish) each one.
+    pub async fn next(&self, is_urgent: impl Fn(&str) -> bool) -> String {
         loop {
-            let next = self.schedule.lock().next(Instant::now());
+            let next = self.schedule.lock().next(Instant::now(), &is_urgent);
             match next {
                 NextItem::Now(name) => return name,
                 NextItem::At(due) => tokio::select! {
@@ -192,15 +194,15 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
         schedule.enqueue("a", now);
-        assert_eq!(schedule.next(now), name("a"));
-        assert_eq!(schedule.next(now), NextItem::Never);
+        assert_eq!(schedule.next(now, |_| false), name("a"));
+        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
         schedule.enqueue("a", now);
-        assert_eq!(schedule.next(now), NextItem::Never);
+        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
         schedule.finish("a", Requeue::Resync, now, 1.0);
-        assert_eq!(schedule.next(now), NextItem::At(now + MIN_INTERVAL));
-        assert_eq!(schedule.next(now + MIN_INTERVAL), name("a"));
+        assert_eq!(schedule.next(now, |_| false), NextItem::At(now + MIN_INTERVAL));
+        assert_eq!(schedule.next(now + MIN_INTERVAL, |_| false), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
-        assert_eq!(schedule.next(now), NextItem::At(now + RESYNC_INTERVAL));
+        assert_eq!(schedule.next(now, |_| false), NextItem::At(now + RESYNC_INTERVAL));
     }
 
     #[test]
@@ -210,7 +212,7 @@ mod tests {
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
             schedule.enqueue("a", now);
-            if schedule.next(now) == name("a") {
+            if schedule.next(now, |_| false) == name("a") {
                 reconciles += 1;
                 schedule.finish("a", Requeue::Resync, now, 1.0);
             }
@@ -226,14 +228,14 @@ mod tests {
         for _ in 0..9 {
             now += MIN_INTERVAL;
             schedule.enqueue("a", now);
-            assert_eq!(schedule.next(now), name("a"));
+            assert_eq!(schedule.next(now, |_| false), name("a"));
             schedule.finish("a", Requeue::Backoff, now, 1.0);
-            let NextItem::At(due) = schedule.next(now) else { continue };
+            let NextItem::At(due) = schedule.next(now, |_| false) else { continue };
             waits.push((due - now).as_millis());
         }
         assert_eq!(waits, [250, 500, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
         schedule.enqueue("a", now + MIN_INTERVAL);
-        assert_eq!(schedule.next(now + MIN_INTERVAL), name("a"));
+        assert_eq!(schedule.next(now + MIN_INTERVAL, |_| false), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
         assert!(schedule.failures.is_empty());
     }
@@ -243,9 +245,9 @@ mod tests {
         for (seconds, wait) in [(0, MIN_INTERVAL), (3, Duration::from_secs(3)), (600, RESYNC_INTERVAL)] {
             let (mut schedule, now) = (Schedule::default(), Instant::now());
             schedule.enqueue("a", now);
-            schedule.next(now);
+            schedule.next(now, |_| false);
             schedule.finish("a", Requeue::At(now + Duration::from_secs(seconds)), now, 1.0);
-            assert_eq!(schedule.next(now), NextItem::At(now + wait), "{seconds}");
+            assert_eq!(schedule.next(now, |_| false), NextItem::At(now + wait), "{seconds}");
         }
     }
 
@@ -256,13 +258,13 @@ mod tests {
         for milli in 0..1_000 {
             let now = start + Duration::from_millis(milli);
             schedule.enqueue("a", now + DEBOUNCE);
-            if schedule.next(now) == name("a") {
+            if schedule.next(now, |_| false) == name("a") {
                 reconciles += 1;
                 schedule.finish("a", Requeue::Resync, now, 1.0);
             }
         }
         assert_eq!(reconciles, 1);
-        assert_eq!(schedule.next(start + Duration::from_secs(1) + MIN_INTERVAL), name("a"));
+        assert_eq!(schedule.next(start + Duration::from_secs(1) + MIN_INTERVAL, |_| false), name("a"));
     }
 
     #[test]
@@ -270,8 +272,8 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("b", now);
         schedule.enqueue("a", now + RESYNC_INTERVAL);
-        assert_eq!(schedule.next(now + RESYNC_INTERVAL), name("b"));
-        assert_eq!(schedule.next(now + RESYNC_INTERVAL), name("a"));
+        assert_eq!(schedule.next(now + RESYNC_INTERVAL, |_| false), name("b"));
+        assert_eq!(schedule.next(now + RESYNC_INTERVAL, |_| false), name("a"));
     }
 
     #[test]
@@ -283,29 +285,39 @@ mod tests {
             vec!["a".to_owned()]
         });
         let now = Instant::now();
-        assert_eq!(queue.schedule.lock().next(now), name("a"));
-        assert_eq!(queue.schedule.lock().next(now), NextItem::Never);
+        assert_eq!(queue.schedule.lock().next(now, |_| false), name("a"));
+        assert_eq!(queue.schedule.lock().next(now, |_| false), NextItem::Never);
     }
 
     #[test]
     fn enqueue_during_reconcile_overrides_forget() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
-        schedule.next(now);
+        schedule.next(now, |_| false);
         schedule.enqueue("a", now);
         schedule.finish("a", Requeue::Forget, now, 1.0);
-        assert_eq!(schedule.next(now), name("a"));
+        assert_eq!(schedule.next(now, |_| false), name("a"));
     }
 
     #[test]
     fn forgotten_assignment_is_not_requeued() {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         schedule.enqueue("a", now);
-        schedule.next(now);
+        schedule.next(now, |_| false);
         schedule.finish("a", Requeue::Forget, now, 1.0);
-        assert_eq!(schedule.next(now), NextItem::Never);
+        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
         schedule.enqueue("b", now);
         schedule.forget("b");
-        assert_eq!(schedule.next(now), NextItem::Never);
+        assert_eq!(schedule.next(now, |_| false), NextItem::Never);
+    }
+
+    #[test]
+    fn urgent_assignment_goes_first_once_it_is_due() {
+        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        for (name, due) in [("a", now), ("b", now), ("urgent", now + DEBOUNCE)] {
+            schedule.enqueue(name, due);
+        }
+        assert_eq!(schedule.next(now, |name| name == "urgent"), name("a"));
+        assert_eq!(schedule.next(now + DEBOUNCE, |name| name == "urgent"), name("urgent"));
     }
 }

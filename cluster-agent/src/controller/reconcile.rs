@@ -21,7 +21,7 @@ use crate::apply::manifests::RolloutObjects;
 use crate::apply::state_machine::{self, Assessment};
 use crate::apply::{Applier, SyncResult};
 use crate::cluster::assignment::Assignment;
-use crate::cluster::assignment_cache::AssignmentCache;
+use crate::cluster::assignment_cache::{AssignmentCache, is_active};
 use crate::cluster::lease::LeaseWatch;
 use crate::cluster::watch_scopes::WatchRegistry;
 use crate::cluster::workload::Workload;
@@ -88,10 +88,7 @@ impl Reconciler {
         };
         let assigned = &cached.spec.rollout;
         // Idle assignments are still reconciled, possibly for months. Keep those reconciles out of the trace.
-        let current_status = cached.status.as_ref().filter(|status| status.fence == cached.spec.fence);
-        let is_active = current_status
-            .is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing));
-        let span = if is_active {
+        let span = if is_active(&cached) {
             telemetry::span("apply", &assigned.uid, assigned.run)
         } else {
             telemetry::log_span(&assigned.uid, assigned.run)

@@ -23,7 +23,7 @@ pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler:
     let mut names: HashMap<Id, String> = HashMap::new();
     loop {
         tokio::select! {
-            name = queue.next(), if running.len() < MAX_CONCURRENT_RECONCILES => {
+            name = queue.next(|name| cache.is_rolling_back(name)), if running.len() < MAX_CONCURRENT_RECONCILES => {
                 let (reconciler, rollout) = (Arc::clone(&reconciler), name.clone());
                 let work = async move { reconciler.reconcile(&rollout).await };
                 let started = running.spawn(limits::hold_responses(work).in_current_span());

@@ -8,6 +8,7 @@ pub mod fences;
 pub mod high_water_marks;
 pub mod webhook;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,15 +16,16 @@ use crds::{
     AGENT_MANAGER, Fence, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
     RolloutAssignmentStatus,
 };
+use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::sync::Mutex;
 use tracing::Instrument as _;
 
-use self::fences::{FenceStore, StoredMarks};
+use self::fences::FenceStore;
 use self::high_water_marks::{FenceCheck, HighWaterMarks};
-use crate::cluster::assignment::{Assignment, apply_body, merge_stored_objects, truncate_message};
+use crate::cluster::assignment::{Assignment, Target, apply_body, merge_stored_objects, truncate_message};
 use crate::cluster::assignment_cache::AssignmentCache;
 use crate::cluster::id::ClusterId;
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -108,6 +110,9 @@ pub enum Error {
     Cluster(#[from] cluster::Error),
 }
 
+/// The result for one assignment.
+pub type Outcome = Result<Acceptance, Error>;
+
 /// Accepts and stores the assignments of one member.
 pub struct Acceptor {
     member: String,
@@ -142,46 +147,53 @@ impl Acceptor {
     }
 
     /// Accepts one assignment. When this returns `Ok`, the assignment is durable.
-    pub async fn accept(&self, assignment: &RolloutAssignment, source: Source) -> Result<Acceptance, Error> {
-        let rollout = &assignment.spec.rollout;
-        self.accept_with_retry(assignment, source)
-            .instrument(telemetry::span("accept", &rollout.uid, rollout.run))
-            .await
+    pub async fn accept(&self, assignment: &RolloutAssignment, source: Source) -> Outcome {
+        self.check_member(&assignment.spec)?;
+        self.accept_all(&[assignment], source).await?.pop().unwrap_or(Err(Error::TooManyConflicts))
     }
 
-    async fn accept_with_retry(&self, assignment: &RolloutAssignment, source: Source) -> Result<Acceptance, Error> {
-        let spec = &assignment.spec;
-        if spec.member != self.member {
-            return Err(Error::WrongMember { target: spec.member.clone(), local: self.member.clone() });
-        }
+    /// Accepts assignments of distinct rollouts with one write of the marks, and returns an outcome for each.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the cluster is the wrong one, or if the marks cannot be used.
+    pub async fn accept_all(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<Outcome>, Error> {
         // The webhook of every pod accepts assignments, whether or not the hub has admitted this cluster.
-        if !spec.binding.cluster_id.is_empty() && !spec.binding.allows(&self.cluster_id.read().await?) {
-            return Err(cluster::Error::WrongCluster { expected: spec.binding.cluster_id.clone() }.into());
-        }
-        let _guard = self.write_lock.lock().await;
-        for attempt in 0..MAX_ATTEMPTS {
-            match self.try_accept(assignment, source).await {
-                Err(Error::Cluster(error)) if error.is_conflict() => {
-                    tokio::time::sleep(backoff::backoff_delay(
-                        attempt,
-                        RETRY_DELAY.0,
-                        RETRY_DELAY.1,
-                        backoff::jitter(),
-                    ))
-                    .await;
-                }
-                Err(Error::Stale { fence, seen }) => {
-                    self.metrics.fences_rejected.inc();
-                    return Err(Error::Stale { fence, seen });
-                }
-                Ok(accepted) => {
-                    self.metrics.record_accepted(source.as_str());
-                    return Ok(accepted);
-                }
-                Err(error) => return Err(error),
+        if batch.iter().any(|assignment| !assignment.spec.binding.cluster_id.is_empty()) {
+            let id = self.cluster_id.read().await?;
+            let mut bindings = batch.iter().map(|assignment| &assignment.spec.binding);
+            if let Some(other) = bindings.find(|binding| !binding.cluster_id.is_empty() && !binding.allows(&id)) {
+                return Err(cluster::Error::WrongCluster { expected: other.cluster_id.clone() }.into());
             }
         }
+        let is_conflict = |error: &Error| matches!(error, Error::Cluster(error) if error.is_conflict());
+        let _guard = self.write_lock.lock().await;
+        for attempt in 0..MAX_ATTEMPTS {
+            match self.try_accept(batch, source).await {
+                Ok(outcomes) if !outcomes.iter().any(|outcome| outcome.as_ref().is_err_and(is_conflict)) => {
+                    for outcome in &outcomes {
+                        if outcome.is_ok() {
+                            self.metrics.record_accepted(source.as_str());
+                        } else if matches!(outcome, Err(Error::Stale { .. })) {
+                            self.metrics.fences_rejected.inc();
+                        }
+                    }
+                    return Ok(outcomes);
+                }
+                Err(error) if !is_conflict(&error) => return Err(error),
+                // The next attempt does not write what this one has stored.
+                _ => {}
+            }
+            tokio::time::sleep(backoff::backoff_delay(attempt, RETRY_DELAY.0, RETRY_DELAY.1, backoff::jitter())).await;
+        }
         Err(Error::TooManyConflicts)
+    }
+
+    fn check_member(&self, spec: &RolloutAssignmentSpec) -> Result<(), Error> {
+        if spec.member == self.member {
+            return Ok(());
+        }
+        Err(Error::WrongMember { target: spec.member.clone(), local: self.member.clone() })
     }
 
     /// Records that the hub's full list has been accepted, so that the marks can be trusted to detect stale
@@ -244,26 +256,52 @@ impl Acceptor {
         Ok(self.fences.read().await?.marks.is_some_and(|marks| marks.synced))
     }
 
-    async fn try_accept(&self, assignment: &RolloutAssignment, source: Source) -> Result<Acceptance, Error> {
-        let spec = &assignment.spec;
+    async fn try_accept(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<Outcome>, Error> {
         let stored_marks = self.fences.read().await?;
-        let marks = match &stored_marks.marks {
+        let mut marks = match &stored_marks.marks {
             Some(marks) if marks.synced || source == Source::List => marks.clone(),
             None if source == Source::List => HighWaterMarks::default(),
             _ => return Err(Error::Unsynced),
         };
         // The Lease holder has yet to remove what an earlier binding left behind.
-        if source == Source::Webhook && marks.owner.as_ref().is_some_and(|owner| owner.serial != spec.binding.serial) {
+        if source == Source::Webhook
+            && let Some(owner) = &marks.owner
+            && batch.iter().any(|assignment| assignment.spec.binding.serial != owner.serial)
+        {
             return Err(Error::Unsynced);
         }
-        let current = call("read the assignment", self.api.get_opt(&spec.rollout.name)).await;
-        let current = current.map_err(reject_if_oversized)?;
-        match marks.check_fence(spec, current.as_ref().map(|current| current.spec.fence)) {
-            FenceCheck::Stale { seen } => return Err(Error::Stale { fence: spec.fence, seen }),
-            FenceCheck::Known => {}
-            FenceCheck::Newer => self.raise_mark(stored_marks, marks, assignment).await?,
+        let reads = join_all(batch.iter().map(|assignment| self.read_assignment(&assignment.spec))).await;
+        let (mut writes, mut is_raised) = (Vec::new(), false);
+        for (&assignment, read) in batch.iter().zip(reads) {
+            let spec = &assignment.spec;
+            let checked = read.and_then(|current| {
+                match marks.check_fence(spec, current.as_ref().map(|current| current.spec.fence)) {
+                    FenceCheck::Stale { seen } => return Err(Error::Stale { fence: spec.fence, seen }),
+                    FenceCheck::Known => {}
+                    FenceCheck::Newer => {
+                        self.raise_mark(&mut marks, spec, batch)?;
+                        is_raised = true;
+                    }
+                }
+                Ok(current)
+            });
+            let span = telemetry::span("accept", &spec.rollout.uid, spec.rollout.run);
+            writes.push(async move { self.store_assignment(assignment, checked?).await }.instrument(span));
         }
-        let spec = merge_stored_objects(spec, current.as_ref());
+        if is_raised {
+            self.fences.write(stored_marks, &marks).await?;
+        }
+        // The writes start only now, after their marks are stored.
+        Ok(join_all(writes).await)
+    }
+
+    async fn read_assignment(&self, spec: &RolloutAssignmentSpec) -> Result<Option<RolloutAssignment>, Error> {
+        self.check_member(spec)?;
+        call("read the assignment", self.api.get_opt(&spec.rollout.name)).await.map_err(reject_if_oversized)
+    }
+
+    async fn store_assignment(&self, assignment: &RolloutAssignment, current: Option<RolloutAssignment>) -> Outcome {
+        let spec = merge_stored_objects(&assignment.spec, current.as_ref());
         match &current {
             Some(current) if current.spec == spec && Assignment::from_object(current).is_intact => {
                 Ok(Acceptance::Stored)
@@ -275,22 +313,27 @@ impl Acceptor {
         }
     }
 
-    async fn raise_mark(
+    fn raise_mark(
         &self,
-        stored_marks: StoredMarks,
-        mut marks: HighWaterMarks,
-        assignment: &RolloutAssignment,
+        marks: &mut HighWaterMarks,
+        spec: &RolloutAssignmentSpec,
+        batch: &[&RolloutAssignment],
     ) -> Result<(), Error> {
-        // Until the local assignments are listed, it is unknown which marks belong to withdrawn assignments.
-        if marks.marks.len() >= high_water_marks::MAX_MARKS && !self.cache.has_synced() {
-            return Err(Error::Full(high_water_marks::MarksFull));
+        let mut in_use = BTreeSet::new();
+        if marks.marks.len() >= high_water_marks::MAX_MARKS {
+            // Until the local assignments are listed, it is unknown which marks belong to withdrawn assignments.
+            if !self.cache.has_synced() {
+                return Err(Error::Full(high_water_marks::MarksFull));
+            }
+            in_use = self.cache.targets();
+            in_use.extend(batch.iter().map(|assignment| Target::from(&assignment.spec)));
         }
-        let dropped = marks.raise(&assignment.spec, &self.cache.targets())?;
+        let dropped = marks.raise(spec, &in_use)?;
         if dropped > 0 {
             self.metrics.fences_dropped.inc_by(dropped as u64);
             tracing::warn!(dropped, "dropped the oldest fences of withdrawn assignments");
         }
-        Ok(self.fences.write(stored_marks, &marks).await?)
+        Ok(())
     }
 
     async fn write_assignment(

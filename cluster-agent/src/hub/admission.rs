@@ -63,7 +63,7 @@ impl Admission {
     pub async fn wait(&self) -> Result<Binding, Error> {
         let mut backoff = Backoff::hub();
         loop {
-            let delay = match self.ask_hub().await? {
+            let delay = match self.ask_hub(self.read_request().await?).await {
                 Verdict::Bound(binding) => return Ok(binding),
                 Verdict::Refused => REFUSED_INTERVAL,
                 Verdict::Unknown(id) => match self.local_binding(&id).await {
@@ -77,16 +77,29 @@ impl Admission {
 
     /// Presents `binding` to the hub, and returns once the hub refuses it or has a new one.
     pub async fn hold(&self, binding: &Binding) {
+        let mut accepted = None;
         loop {
             tokio::time::sleep(MIN_INTERVAL).await;
-            let _ = tokio::time::timeout(CHECK_INTERVAL, self.hub.binding_refused.notified()).await;
-            match self.ask_hub().await {
-                // The ID may have become readable.
-                Ok(Verdict::Bound(current)) if current.serial == binding.serial => self.present(&current),
-                Ok(Verdict::Bound(_) | Verdict::Refused) => return,
-                Ok(Verdict::Unknown(_)) => {}
-                Err(error) => tracing::warn!(error = with_causes(&error), "failed to check the cluster ID"),
+            let was_refused = tokio::time::timeout(CHECK_INTERVAL, self.hub.binding_refused.notified()).await.is_ok();
+            let request = match self.read_request().await {
+                Ok(request) => request,
+                Err(error) => {
+                    tracing::warn!(error = with_causes(&error), "failed to check the cluster ID");
+                    continue;
+                }
+            };
+            if !was_refused && accepted.as_ref() == Some(&request) && self.hub.link.is_confirmed() {
+                continue;
             }
+            accepted = match self.ask_hub(request.clone()).await {
+                // The ID may have become readable.
+                Verdict::Bound(current) if current.serial == binding.serial => {
+                    self.present(&current);
+                    Some(request)
+                }
+                Verdict::Bound(_) | Verdict::Refused => return,
+                Verdict::Unknown(_) => None,
+            };
         }
     }
 
@@ -128,7 +141,7 @@ impl Admission {
         *self.hub.binding.lock() = binding.to_string();
     }
 
-    async fn ask_hub(&self) -> Result<Verdict, Error> {
+    async fn read_request(&self) -> Result<BindRequest, Error> {
         let (mut cluster_id, mut owner) = (self.cluster_id.read().await?, None);
         if cluster_id.is_empty() {
             // An API server that is starting denies every request. A denial counts only after a permitted read.
@@ -136,8 +149,11 @@ impl Admission {
             cluster_id = self.cluster_id.read().await?;
         }
         let owner = owner.filter(|owner| cluster_id.is_empty() && crds::is_dns_label(&owner.member));
-        let request = BindRequest { member: self.member.clone(), cluster_id, owner };
-        Ok(match self.hub.request("/v1/bind", &request).await {
+        Ok(BindRequest { member: self.member.clone(), cluster_id, owner })
+    }
+
+    async fn ask_hub(&self, request: BindRequest) -> Verdict {
+        match self.hub.request("/v1/bind", &request).await {
             Ok(binding) => {
                 self.is_refused.store(false, Ordering::Relaxed);
                 if request.cluster_id.is_empty() {
@@ -156,7 +172,7 @@ impl Admission {
                 self.problems.fail(ProblemReason::ControllerUnreachable, with_causes(&error));
                 Verdict::Unknown(request.cluster_id)
             }
-        })
+        }
     }
 
     /// Returns the binding of the local assignments, if there are any and all were made for this member and cluster.

@@ -27,14 +27,16 @@ const REFRESH_RETRY_DELAY: Duration = Duration::from_mins(1);
 /// The maximum length of the API server version, in characters. Versions with vendor suffixes have about 30.
 const MAX_VERSION_CHARS: usize = 63;
 
-/// Sends a heartbeat every 5s. Never returns.
+/// Sends a heartbeat every 5s: on the stream, or as a request to any replica if that is not acknowledged. Never returns.
 pub async fn send_heartbeats(member: String, hub: Arc<HubClient>) {
     let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let body = Heartbeats { heartbeats: vec![Heartbeat { member, age_millis: 0 }] };
     loop {
         ticks.tick().await;
-        if let Err(error) = hub.post("/v1/heartbeats", &body).await {
+        if !hub.link.send_heartbeat().await
+            && let Err(error) = hub.post("/v1/heartbeats", &body).await
+        {
             tracing::warn!(error = with_causes(&error), "failed to send a heartbeat");
         }
     }

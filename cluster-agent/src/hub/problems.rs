@@ -54,7 +54,8 @@ impl ProblemReporter<'_> {
             let standby = !self.lease_watch.is_held();
             let report = ProblemReport { member: self.member.to_owned(), problem, standby, token: None };
             let is_idle = standby && report.problem.is_none() && sent.problem.is_none();
-            if is_idle || (report == sent && Instant::now() < repeat_at) {
+            let is_confirmed = report.problem.is_none() && self.hub.link.is_confirmed();
+            if is_idle || (report == sent && (is_confirmed || Instant::now() < repeat_at)) {
                 continue;
             }
             let is_accepted = self.send(&report, has_certificate).await;

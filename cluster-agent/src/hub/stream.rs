@@ -1,14 +1,18 @@
 //! The assignment stream. The agent opens it, so it works from behind NAT.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crds::{AssignmentEvent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
 use k8s_openapi::jiff::Timestamp;
-use reqwest::{Response, StatusCode};
+use parking_lot::Mutex;
+use reqwest::{Body, Response, StatusCode};
 use tokio::sync::Notify;
 
+use super::inbox::{Inbox, Work};
 use super::lines::{LineSplitter, LineTooLong};
+use super::link::LinkGuard;
 use super::outbox::Outbox;
 use super::progress::{IntakeResult, StreamProgress};
 use super::resync::Resync;
@@ -18,12 +22,12 @@ use crate::common::backoff::{self, Backoff, jitter};
 use crate::common::logging::with_causes;
 use crate::common::metrics::{GaugeGuard, Metrics};
 use crate::common::problems::Problems;
-use crate::hub::accept::{self, Acceptance, Acceptor, Source, unstored_report};
+use crate::hub::accept::{self, Acceptance, Acceptor, unstored_report};
 use crate::hub::prometheus_query::QueryRunner;
 
-/// The idle timeout of a stream. The hub sends a keepalive at least every 10s, so this allows three to be missed.
+/// The idle timeout of a stream. The hub acknowledges a heartbeat every 5s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum time to wait for the local cache to sync. The stream is not read in the meantime, and the sync either
+/// The maximum time to wait for the local cache to sync. No assignment is stored in the meantime, and the sync either
 /// finishes sooner or is failing.
 const CACHE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -50,6 +54,16 @@ enum Error {
     Resync,
     #[error("relisting to retry assignments that were not accepted")]
     Relist,
+}
+
+/// The state that the reading and the processing half of a stream share.
+#[derive(Default)]
+struct SharedInbox {
+    inbox: Mutex<Inbox>,
+    pushed: Notify,
+    popped: Notify,
+    /// The reason that reading has ended.
+    end: Mutex<Option<Error>>,
 }
 
 /// The assignment stream and its dependencies.
@@ -93,50 +107,94 @@ impl AssignmentStream {
         }
     }
 
-    async fn consume(&self, index: usize, backoff: &mut Backoff) -> Result<std::convert::Infallible, Error> {
+    async fn consume(&self, index: usize, backoff: &mut Backoff) -> Result<Infallible, Error> {
         // Call this before the hub reads, because the list satisfies only earlier requests.
         self.resync.list_started();
-        let mut response = self.open(index).await?;
+        let (link, heartbeats) = self.hub.link.attach();
+        let response = self.open(index, heartbeats).await?;
         self.hub.prefer_replica(index);
         let _open = GaugeGuard::new(&self.metrics.stream_connected);
         tracing::info!(url = %response.url(), "assignment stream opened");
+        let shared = SharedInbox::default();
+        let read = async {
+            let Err(error) = self.read_events(response, link, &shared).await;
+            // What has arrived is still stored, because the hub may stay unreachable.
+            *shared.end.lock() = Some(error);
+            shared.pushed.notify_one();
+            std::future::pending().await
+        };
+        tokio::select! {
+            never = read => never,
+            result = self.process_events(&shared, backoff) => result,
+        }
+    }
+
+    /// Reads the stream into the inbox. Never waits for the member's API server unless the inbox is full.
+    async fn read_events(
+        &self,
+        mut response: Response,
+        link: LinkGuard<'_>,
+        shared: &SharedInbox,
+    ) -> Result<Infallible, Error> {
         let mut lines = LineSplitter::default();
-        let mut progress = StreamProgress::new();
         loop {
-            for line in lines.push(&self.next_chunk(&mut response, &progress).await?)? {
+            while shared.inbox.lock().is_full() {
+                shared.popped.notified().await;
+            }
+            let chunk = tokio::time::timeout(IDLE_TIMEOUT, response.chunk()).await;
+            for line in lines.push(&chunk.map_err(|_| Error::Idle)??.ok_or(Error::Closed)?)? {
                 match serde_json::from_slice(&line).map_err(Error::Malformed)? {
                     AssignmentEvent::Assign(assignment) => {
-                        let result = self.process_assignment(&assignment, progress.source()).await?;
-                        progress.record(assignment.spec.fence, result, Instant::now());
+                        shared.inbox.lock().push_assignment(assignment, crds::parsed_size(&line));
                     }
-                    AssignmentEvent::Synced if !progress.is_synced() => {
-                        self.acceptor.mark_synced(progress.highest_fence()).await?;
-                        progress.mark_synced(Instant::now());
-                        backoff.reset();
-                        if progress.relist_at().is_none() {
-                            self.problems.clear(ProblemReason::AssignmentNotStored);
-                        }
-                        self.resend_state().await;
-                    }
-                    // The `ConfigMap` with the stored fences was deleted, and the webhooks of all pods reject
-                    // assignments until a full list has rebuilt it.
-                    AssignmentEvent::Synced if !self.acceptor.is_synced().await? => return Err(Error::Resync),
-                    AssignmentEvent::Synced => {}
+                    AssignmentEvent::Synced => shared.inbox.lock().push_signal(Work::Synced),
+                    AssignmentEvent::Upload => shared.inbox.lock().push_signal(Work::Upload),
                     AssignmentEvent::Query(query) => self.query_runner.spawn_batch(query),
-                    AssignmentEvent::Upload => {
-                        upload::upload_assignments(&self.member, &self.hub, &self.acceptor, &self.problems).await;
+                    AssignmentEvent::Ack => link.record_ack(),
+                    AssignmentEvent::Confirmed => link.record_confirmation(),
+                }
+            }
+            shared.pushed.notify_one();
+        }
+    }
+
+    async fn process_events(&self, shared: &SharedInbox, backoff: &mut Backoff) -> Result<Infallible, Error> {
+        let mut progress = StreamProgress::new();
+        loop {
+            match self.next_work(shared, &progress).await? {
+                Work::Accept(batch) => {
+                    let assignments: Vec<_> = batch.iter().map(|received| &received.assignment).collect();
+                    let results = self.acceptor.accept_all(&assignments, progress.source()).await?;
+                    for (received, result) in batch.iter().zip(results) {
+                        let result = self.handle_acceptance(&received.assignment, result)?;
+                        progress.record(received.listed_fence, result, Instant::now());
                     }
+                }
+                Work::Synced if !progress.is_synced() => {
+                    self.acceptor.mark_synced(progress.highest_fence()).await?;
+                    progress.mark_synced(Instant::now());
+                    backoff.reset();
+                    if progress.relist_at().is_none() {
+                        self.problems.clear(ProblemReason::AssignmentNotStored);
+                    }
+                    self.resend_state().await;
+                }
+                // The `ConfigMap` with the stored fences was deleted, and the webhooks of all pods reject assignments
+                // until a full list has rebuilt it.
+                Work::Synced if !self.acceptor.is_synced().await? => return Err(Error::Resync),
+                Work::Synced => {}
+                Work::Upload => {
+                    upload::upload_assignments(&self.member, &self.hub, &self.acceptor, &self.problems).await
                 }
             }
         }
     }
 
-    async fn open(&self, index: usize) -> Result<Response, Error> {
+    async fn open(&self, index: usize, heartbeats: Body) -> Result<Response, Error> {
         let mut url = self.hub.url(index, "/v1/assignments").ok_or(super::Error::NoUrls)?;
         url.query_pairs_mut().append_pair("member", &self.member);
-        let sent =
-            tokio::time::timeout(REQUEST_TIMEOUT, self.hub.with_binding(self.hub.http_client.get(url.clone())).send())
-                .await;
+        let request = self.hub.with_binding(self.hub.http_client.post(url.clone())).body(heartbeats);
+        let sent = tokio::time::timeout(REQUEST_TIMEOUT, request.send()).await;
         let response = sent.map_err(|_| Error::Timeout)?;
         let response = response.map_err(|source| super::Error::Unreachable { url: url.clone(), source })?;
         if response.status() == StatusCode::OK {
@@ -146,20 +204,31 @@ impl AssignmentStream {
         }
     }
 
-    async fn next_chunk(&self, response: &mut Response, progress: &StreamProgress) -> Result<Vec<u8>, Error> {
-        tokio::select! {
-            chunk = tokio::time::timeout(IDLE_TIMEOUT, response.chunk()) => {
-                Ok(chunk.map_err(|_| Error::Idle)??.ok_or(Error::Closed)?.to_vec())
+    async fn next_work(&self, shared: &SharedInbox, progress: &StreamProgress) -> Result<Work, Error> {
+        loop {
+            if let Some(work) = shared.inbox.lock().pop() {
+                shared.popped.notify_one();
+                return Ok(work);
             }
-            () = self.resync.due(), if progress.is_synced() => Err(Error::Resync),
-            () = sleep_until(progress.relist_at()) => Err(Error::Relist),
+            if let Some(error) = shared.end.lock().take() {
+                return Err(error);
+            }
+            tokio::select! {
+                () = shared.pushed.notified() => {}
+                () = self.resync.due(), if progress.is_synced() => return Err(Error::Resync),
+                () = sleep_until(progress.relist_at()) => return Err(Error::Relist),
+            }
         }
     }
 
-    /// Accepts one assignment. Assignments that the agent or its API server rejects are skipped. Any other error ends
-    /// the stream, and the next stream starts with the full list.
-    async fn process_assignment(&self, assignment: &RolloutAssignment, source: Source) -> Result<IntakeResult, Error> {
-        let (error, result) = match self.acceptor.accept(assignment, source).await {
+    /// Handles the result for one assignment. Assignments that the agent or its API server rejects are skipped. Any other
+    /// error ends the stream, and the next stream starts with the full list.
+    fn handle_acceptance(
+        &self,
+        assignment: &RolloutAssignment,
+        result: accept::Outcome,
+    ) -> Result<IntakeResult, Error> {
+        let (error, result) = match result {
             Ok(Acceptance::Stored) => return Ok(IntakeResult::Done),
             Ok(Acceptance::AlreadyWithdrawn(report)) => {
                 self.outbox.put(*report);

@@ -114,7 +114,7 @@ pub struct Heartbeat {
     pub age_millis: u64,
 }
 
-/// The body of `POST /v1/heartbeats`. The response is 204.
+/// The body of `POST /v1/heartbeats`, sent by followers and by agents without a working stream. The response is 204.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Heartbeats {
@@ -122,15 +122,21 @@ pub struct Heartbeats {
     pub heartbeats: Vec<Heartbeat>,
 }
 
-/// One line of `GET /v1/assignments`, which is a long-lived stream of JSON lines.
+/// One line of the response to `POST /v1/assignments`, which is a long-lived stream of JSON lines. The request body stays
+/// open too, and carries one newline per heartbeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "type", content = "assignment")]
 #[allow(clippy::large_enum_variant)] // Only one event exists at a time.
 pub enum AssignmentEvent {
     /// The member's current assignment for one rollout. All current assignments are sent when the stream opens.
     Assign(RolloutAssignment),
-    /// All current assignments have been sent, and later events are updates. Also sent every 10 seconds as a keepalive.
+    /// All current assignments have been sent, and later events are updates. Repeated after every second heartbeat.
     Synced,
+    /// A heartbeat on this stream was recorded.
+    Ack,
+    /// The hub's records show the agent's cluster ID and no blocking error, so the agent need not repeat `POST /v1/bind`
+    /// and `POST /v1/problems`. Sent after every second heartbeat while that is true.
+    Confirmed,
     /// The store has no record of this member's earlier assignments, so the agent must upload them (`POST
     /// /v1/uploads`). Repeated until the upload arrives.
     Upload,

@@ -182,7 +182,7 @@ async fn certificate_is_bound_to_name_and_membership(fleet: &InstalledFleet) {
     assert!(renew("simulated-3").await.is_ok());
     let forged = renew("prod-us-east").await.unwrap_err();
     assert!(forged.contains("the CSR is for 'prod-us-east', but the caller is 'simulated-3'"), "{forged}");
-    let mut stream = member_client.get(format!("{}/v1/assignments", agent.controller_url)).send().await.unwrap();
+    let mut stream = member_client.post(format!("{}/v1/assignments", agent.controller_url)).send().await.unwrap();
     assert!(stream.chunk().await.unwrap().is_some());
 
     fleet.hub.kubectl().ok(&["delete", "mc", "simulated-3"]).await.unwrap();
@@ -228,7 +228,7 @@ async fn undoing_a_change_does_not_undo_its_revocation(fleet: &InstalledFleet) {
         hub.ok(&["wait", "mc", name, annotated, "--timeout=60s"]).await.unwrap();
         renew().await.unwrap();
         let unused_token = fleet.simulated_agent(name, &[]).await;
-        let mut stream = member_client.get(format!("{}/v1/assignments", agent.controller_url)).send().await.unwrap();
+        let mut stream = member_client.post(format!("{}/v1/assignments", agent.controller_url)).send().await.unwrap();
         assert!(stream.status().is_success());
 
         hub.ok_with_input(&[&command[..], &["-f", "-"]].concat(), &manifests).await.unwrap();

@@ -1,7 +1,7 @@
 //! Tracks member reachability from heartbeats. Heartbeats stay in memory, and only a *change* of reachability is
 //! written to the store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -86,13 +86,21 @@ impl Liveness {
 pub(crate) struct HeartbeatLog {
     /// The time at which this replica became the leader.
     leading_since: Option<Instant>,
-    last_seen: BTreeMap<String, Instant>,
-    /// Reachable members, as (expiry time, member).
-    expiry: BTreeSet<(Instant, String)>,
-    /// Members with a heartbeat that has not been forwarded to the leader yet.
-    unforwarded: BTreeSet<String>,
-    /// Members with a heartbeat, on any replica, that has not been sent to dashboards yet.
-    unpublished: BTreeSet<String>,
+    members: HashMap<String, LastHeartbeat>,
+    /// No heartbeat expires before this time. In a healthy fleet it is about 10s after the last scan.
+    next_expiry: Option<Instant>,
+}
+
+/// A member's last heartbeat. Every member changes every 5s, so scanning flags is cheaper than maintaining indexes.
+#[derive(Debug)]
+struct LastHeartbeat {
+    at: Instant,
+    /// Whether [`HeartbeatLog::take_expired`] has returned this heartbeat.
+    is_expired: bool,
+    /// Whether a local heartbeat has not been forwarded to the leader yet.
+    is_unforwarded: bool,
+    /// Whether the heartbeat has not been sent to dashboards yet.
+    is_unpublished: bool,
 }
 
 impl HeartbeatLog {
@@ -109,58 +117,72 @@ impl HeartbeatLog {
     /// Records a heartbeat, possibly forwarded by another replica. A heartbeat older than the latest is ignored.
     /// Returns true if the member became reachable.
     pub fn record_heartbeat(&mut self, member: &str, at: Instant, now: Instant) -> bool {
-        let before = self.last_seen.get(member).copied();
-        if before.is_some_and(|before| before >= at) {
-            return false;
-        }
-        if let Some(before) = before {
-            self.expiry.remove(&(before + UNREACHABLE_AFTER, member.to_owned()));
-        }
-        self.last_seen.insert(member.to_owned(), at);
-        self.unpublished.insert(member.to_owned());
-        self.expiry.insert((at + UNREACHABLE_AFTER, member.to_owned()));
+        let new = LastHeartbeat { at, is_expired: false, is_unforwarded: false, is_unpublished: true };
+        let before = match self.members.get_mut(member) {
+            Some(last) if last.at >= at => return false,
+            Some(last) => Some(std::mem::replace(last, LastHeartbeat { is_unforwarded: last.is_unforwarded, ..new })),
+            None => self.members.insert(member.to_owned(), new),
+        };
+        self.next_expiry = self.next_expiry.into_iter().chain([at + UNREACHABLE_AFTER]).min();
         let is_expired = |last_seen| now.duration_since(last_seen) >= UNREACHABLE_AFTER;
-        before.is_none_or(is_expired) && !is_expired(at)
+        before.is_none_or(|before| is_expired(before.at)) && !is_expired(at)
     }
 
     /// Like [`Self::record_heartbeat`], for an agent that is connected to this replica.
     pub fn record_local_heartbeat(&mut self, member: &str, now: Instant) -> bool {
-        self.unforwarded.insert(member.to_owned());
-        self.record_heartbeat(member, now, now)
+        let became_reachable = self.record_heartbeat(member, now, now);
+        if let Some(last) = self.members.get_mut(member) {
+            last.is_unforwarded = true;
+        }
+        became_reachable
     }
 
     /// Returns (member, heartbeat age) for each member with a local heartbeat since the last call.
     pub fn take_unforwarded(&mut self, now: Instant) -> Vec<(String, Duration)> {
-        let unforwarded = std::mem::take(&mut self.unforwarded);
-        self.with_ages(unforwarded, now).collect()
+        self.take_flagged(now, |last| &mut last.is_unforwarded)
     }
 
     /// Returns the heartbeats not yet sent to dashboards, with their ages. Another replica may have received them some
     /// time earlier.
     pub fn take_unpublished(&mut self, now: Instant) -> Vec<(String, Duration)> {
-        let unpublished = std::mem::take(&mut self.unpublished);
-        self.with_ages(unpublished, now).collect()
+        self.take_flagged(now, |last| &mut last.is_unpublished)
     }
 
-    fn with_ages(&self, members: BTreeSet<String>, now: Instant) -> impl Iterator<Item = (String, Duration)> {
-        members.into_iter().filter_map(move |member| self.heartbeat_age(&member, now).map(|age| (member, age)))
+    fn take_flagged(
+        &mut self,
+        now: Instant,
+        flag: impl Fn(&mut LastHeartbeat) -> &mut bool,
+    ) -> Vec<(String, Duration)> {
+        let flagged = self.members.iter_mut().filter_map(|(member, last)| {
+            std::mem::take(flag(last)).then(|| (member.clone(), now.saturating_duration_since(last.at)))
+        });
+        flagged.collect()
     }
 
     /// Returns the time since a member's last heartbeat.
     pub fn heartbeat_age(&self, member: &str, now: Instant) -> Option<Duration> {
-        self.last_seen.get(member).map(|last_seen| now.saturating_duration_since(*last_seen))
+        self.members.get(member).map(|last| now.saturating_duration_since(last.at))
     }
 
     /// Returns the time since each member's last heartbeat.
     pub fn heartbeat_ages(&self, now: Instant) -> impl Iterator<Item = (&String, Duration)> {
-        self.last_seen.iter().map(move |(member, last_seen)| (member, now.saturating_duration_since(*last_seen)))
+        self.members.iter().map(move |(member, last)| (member, now.saturating_duration_since(last.at)))
     }
 
     /// Returns the members that became unreachable since the last call.
     pub fn take_expired(&mut self, now: Instant) -> Vec<String> {
         let mut expired = Vec::new();
-        while self.expiry.first().is_some_and(|(at, _)| *at <= now) {
-            expired.extend(self.expiry.pop_first().map(|(_, member)| member));
+        if self.next_expiry.take_if(|at| *at <= now).is_none() {
+            return expired;
+        }
+        for (member, last) in self.members.iter_mut().filter(|(_, last)| !last.is_expired) {
+            let expiry = last.at + UNREACHABLE_AFTER;
+            last.is_expired = expiry <= now;
+            if last.is_expired {
+                expired.push(member.clone());
+            } else {
+                self.next_expiry = self.next_expiry.into_iter().chain([expiry]).min();
+            }
         }
         expired
     }
@@ -183,11 +205,7 @@ impl HeartbeatLog {
 
     /// Removes a member that is no longer on the hub.
     pub fn remove(&mut self, member: &str) {
-        if let Some(last_seen) = self.last_seen.remove(member) {
-            self.expiry.remove(&(last_seen + UNREACHABLE_AFTER, member.to_owned()));
-        }
-        self.unforwarded.remove(member);
-        self.unpublished.remove(member);
+        self.members.remove(member);
     }
 }
 

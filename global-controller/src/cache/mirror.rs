@@ -217,6 +217,12 @@ impl Mirror {
         self.assignments.get(member).into_iter().flatten()
     }
 
+    /// Returns a member's assignments with a higher fence generation.
+    pub fn assignments_since(&self, member: &str, generation: i64) -> impl Iterator<Item = &RolloutAssignment> {
+        let all = self.assignments_of(member).map(|(_, assignment)| assignment);
+        all.filter(move |assignment| assignment.spec.fence.generation > generation)
+    }
+
     /// Returns the assignments for objects on the hub.
     pub fn hub_assignments(&self) -> impl Iterator<Item = &RolloutAssignment> {
         self.hub_assignments.iter().filter_map(|(member, rollout)| self.assignment(member, rollout))

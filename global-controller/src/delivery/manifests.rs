@@ -3,19 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crds::{FullPayload, Intent, Revision, RolloutAssignment};
+use bytes::Bytes;
+use crds::{FullPayload, Intent, Revision, RolloutAssignment, RolloutAssignmentSpec};
 use parking_lot::Mutex;
 use rollout_core::manifests::render;
 use store::{ReadError, Store};
 
 use crate::cache::mirror::Mirror;
-use crate::common::fair_pool::FairPool;
+use crate::common::fair_pool::{FairPool, NamedSemaphores};
 use crate::common::keys;
 use crate::common::records::decode;
 
 /// Maximum memory of the cached payloads, in bytes. A wave requests the same payload many times. This holds three of the
 /// largest payloads, or hundreds of typical ones.
 const MAX_CACHED_BYTES: usize = 32 * 1024 * 1024;
+/// Maximum size of the cached JSON of rendered manifests, in bytes. This holds 128 of the largest payloads.
+const MAX_RENDERED_BYTES: usize = 32 * 1024 * 1024;
+/// The start of `spec.manifests` in an encoded assignment. Quotes in strings are escaped, and without field patches no
+/// object has a key that a user chose.
+const MANIFESTS_START: &str = r#""manifests":{"#;
 
 /// Read-through cache of the payloads in the store.
 pub(crate) struct PayloadCache {
@@ -25,6 +31,16 @@ pub(crate) struct PayloadCache {
     cache: Mutex<CachedPayloads>,
     /// Parses and patches manifests. Rollouts take turns.
     pool: FairPool,
+    rendered: Mutex<RenderedManifests>,
+    /// One permit per rollout, so that the members of a wave wait for one rendering.
+    rendering: NamedSemaphores,
+}
+
+#[derive(Default)]
+struct RenderedManifests {
+    /// The JSON `"objects":[…],` by rollout UID, revision and overrides.
+    fields: BTreeMap<(String, Revision, Vec<i32>), Bytes>,
+    bytes: usize,
 }
 
 #[derive(Default)]
@@ -36,7 +52,13 @@ struct CachedPayloads {
 
 impl PayloadCache {
     pub fn new(store: Store) -> Self {
-        Self { store, cache: Mutex::default(), pool: FairPool::default() }
+        Self {
+            store,
+            cache: Mutex::default(),
+            pool: FairPool::default(),
+            rendered: Mutex::default(),
+            rendering: NamedSemaphores::new(1),
+        }
     }
 
     /// Returns the stored payload of a rollout revision, including its manifests.
@@ -65,29 +87,60 @@ impl PayloadCache {
         Ok(payload)
     }
 
-    /// Adds the rendered manifests to an assignment that needs them. If the manifests were lost, the assignment is sent
-    /// without them: an agent that already has them continues, and any other agent reports that they are missing.
-    pub async fn fill_manifests(&self, assignment: &mut RolloutAssignment) -> Result<(), ReadError> {
-        let spec = &mut assignment.spec;
+    /// Adds the rendered manifests to `json`, a message that contains the assignment `spec`, if it needs them. Returns
+    /// the parts to concatenate. All members with the same overrides share the memory of the second part.
+    ///
+    /// If the manifests were lost, the assignment is sent without them: an agent that already has them continues, and any
+    /// other agent reports that they are missing.
+    pub async fn insert_manifests(&self, spec: &RolloutAssignmentSpec, json: String) -> Result<[Bytes; 3], ReadError> {
         let needs_manifests = matches!(spec.intent, Intent::Observe | Intent::Apply);
         // Field patches are already part of the assignment.
-        let Some(manifests) = spec.manifests.as_mut().filter(|manifests| needs_manifests && manifests.fields.is_none())
-        else {
-            return Ok(());
-        };
-        let (rollout, revision) = (&spec.rollout.name, spec.revision.as_str());
-        let Some(full) = self.get(&spec.rollout.uid, &spec.revision).await?.filter(|full| full.is_complete()) else {
-            tracing::warn!(rollout, revision, "manifests of this revision are no longer available");
-            return Ok(());
-        };
-        let for_member = manifests.overrides.clone();
-        let render = move || render(&full.manifests, &full.payload.overrides, &for_member);
-        match self.pool.run(&[&spec.rollout.uid], render).await {
-            Ok(objects) => manifests.objects = objects,
-            // Overrides were validated before the run started.
-            Err(error) => tracing::error!(rollout, revision, %error, "failed to apply an override"),
+        if let Some(manifests) = &spec.manifests
+            && needs_manifests
+            && manifests.fields.is_none()
+            && manifests.objects.is_empty()
+            && let Some(start) = json.find(MANIFESTS_START)
+        {
+            let objects = Box::pin(self.render_objects(spec, &manifests.overrides)).await?;
+            let mut json = Bytes::from(json);
+            return Ok([json.split_to(start + MANIFESTS_START.len()), objects, json]);
         }
-        Ok(())
+        Ok([json.into(), Bytes::new(), Bytes::new()])
+    }
+
+    /// Returns the JSON `"objects":[…],`, or no bytes if the manifests are unavailable.
+    async fn render_objects(&self, spec: &RolloutAssignmentSpec, overrides: &[i32]) -> Result<Bytes, ReadError> {
+        let (uid, rollout, revision) = (&spec.rollout.uid, &spec.rollout.name, spec.revision.as_str());
+        let key = (uid.clone(), spec.revision.clone(), overrides.to_vec());
+        let cached = || self.rendered.lock().fields.get(&key).cloned();
+        if let Some(field) = cached() {
+            return Ok(field);
+        }
+        let _permit = self.rendering.get(uid).acquire_owned().await;
+        if let Some(field) = cached() {
+            return Ok(field);
+        }
+        let Some(full) = self.get(uid, &spec.revision).await?.filter(|full| full.is_complete()) else {
+            tracing::warn!(rollout, revision, "manifests of this revision are no longer available");
+            return Ok(Bytes::new());
+        };
+        let for_member = overrides.to_vec();
+        let render = move || {
+            let objects = render(&full.manifests, &full.payload.overrides, &for_member);
+            objects.map(|objects| Bytes::from([r#""objects":"#, &super::encode(&objects), ","].concat()))
+        };
+        let field = self.pool.run(&[uid], render).await.unwrap_or_else(|error| {
+            // Overrides were validated before the run started.
+            tracing::error!(rollout, revision, %error, "failed to apply an override");
+            Bytes::new()
+        });
+        let mut rendered = self.rendered.lock();
+        if rendered.bytes + field.len() > MAX_RENDERED_BYTES {
+            *rendered = RenderedManifests::default();
+        }
+        rendered.bytes += field.len() + size_of_val(&key);
+        rendered.fields.insert(key, field.clone());
+        Ok(field)
     }
 }
 

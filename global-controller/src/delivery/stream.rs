@@ -1,36 +1,46 @@
-//! The assignment stream that an agent opens. It sends the current assignments from a linearizable read, then every
-//! change.
+//! The assignment stream that an agent opens. It sends all current assignments, then every change, and receives the
+//! agent's heartbeats (ADR 64).
+//!
+//! A stream has no task, timer or channel of its own. It runs when the connection can take more data.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
-use crds::{AssignmentEvent, RolloutAssignment, RolloutAssignmentSpec};
+use crds::{AssignmentEvent, RolloutAssignment};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
 use prometheus_client::metrics::gauge::Gauge;
 use store::ReadError;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-use super::{AssignmentSource, manifests, min_epoch};
+use super::backlog::Backlog;
+use super::{AssignmentSource, encode, min_epoch};
 use crate::analysis::MemberQueries;
 use crate::cache::StreamWakers;
-use crate::cache::mirror::{self, Mirror};
-use crate::common::fault;
-use crate::common::keys::{self, Key};
+use crate::cache::mirror::Mirror;
 use crate::common::records::decode;
+use crate::common::{fault, keys};
 
-/// Heartbeat interval on an idle stream. An agent disconnects after three missed heartbeats.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// Page size for reading assignments. A member has only a few.
-const PAGE_SIZE: usize = 500;
-/// Number of lines buffered for a slow agent. When the buffer is full, the stream blocks and then resumes from the
-/// latest state.
-const LINE_BUFFER: usize = 16;
+/// A stream without a heartbeat for this long takes no queries, because the agent may have replaced it.
+const STALE_AFTER: Duration = Duration::from_secs(10);
+/// Manifests up to this size are copied into a write, and larger ones are shared between streams.
+const MAX_COPIED_BYTES: usize = 4 * 1024;
 
-/// The lines of a stream.
-pub(crate) type Lines = mpsc::Receiver<Result<Bytes, std::io::Error>>;
+/// The response body of a stream. A chunk can hold several lines, or part of one.
+pub(crate) type Lines = BoxStream<'static, Bytes>;
+
+/// The agent at the other end of a stream.
+pub(crate) trait Subscriber: Send + 'static {
+    /// Checks that the agent may still act for the member. An error closes the stream.
+    fn authorize(&self, member: &str) -> Result<(), String>;
+
+    /// Records a heartbeat of the member.
+    fn record_heartbeat(&self, member: &str);
+}
 
 /// Opens the assignment streams of this replica.
 pub(crate) struct StreamService {
@@ -44,190 +54,219 @@ pub(crate) struct StreamService {
 }
 
 impl StreamService {
-    /// Opens the stream of a member. The initial read precedes the first line, so a failure becomes an HTTP error.
+    /// Opens the stream of a member. Any data in `heartbeats` is a heartbeat.
     ///
-    /// `authorize` is called whenever the stream wakes. If it returns an error, the stream closes.
+    /// The initial list is linearizable, because it waits until the mirror has the store's current revision.
     pub async fn open(
         self: Arc<Self>,
         member: String,
-        authorize: impl Fn() -> Result<(), String> + Send + 'static,
+        subscriber: impl Subscriber,
+        heartbeats: Body,
     ) -> Result<Lines, ReadError> {
-        let mut wake = self.wakers.subscribe(&member);
-        wake.mark_unchanged();
-        let initial = read_assignments(&self.source, &member).await?;
-        let (sender, lines) = mpsc::channel(LINE_BUFFER);
-        tokio::spawn(async move {
-            self.open_streams.inc();
-            let stream = Stream { service: &self, member: &member, sender, sent_generations: BTreeMap::new() };
-            // The agent reconnects on its own, possibly to another replica.
-            let _ = stream.run(initial, &mut wake, authorize).await;
-            self.open_streams.dec();
+        let page = self.source.store.range(keys::EPOCH, None, 1).await?;
+        let epoch: Option<i64> = page.items.first().and_then(|entry| decode(keys::EPOCH, &entry.value));
+        self.open_streams.inc();
+        let state = Box::new(Stream {
+            wake: self.wakers.subscribe(&member),
+            upload_requests: self.wakers.upload_requests(),
+            partitioned: self.partitioned.clone(),
+            service: self,
+            member,
+            subscriber,
+            heartbeats: heartbeats.into_data_stream().fuse(),
+            heartbeat_count: 0,
+            last_heartbeat: Instant::now(),
+            opened_at: Some((page.revision, epoch)),
+            backlog: Backlog::default(),
+            due: Due::Status,
+            output: Output::default(),
         });
-        Ok(lines)
+        let writes = stream::unfold(state, |mut state| async move {
+            // After the end, the agent reconnects on its own, possibly to another replica.
+            state.fill_output().await.ok()?;
+            let Output { chunks, tail } = std::mem::take(&mut state.output);
+            Some((stream::iter(chunks.into_iter().chain([tail.into()])), state))
+        });
+        Ok(writes.flatten().boxed())
     }
-}
-
-/// Reads the current assignments of the member's agent, as (assignment name, assignment).
-///
-/// Assignments of an earlier epoch predate a store restore or rewind. They may be obsolete and are skipped.
-async fn read_assignments(
-    AssignmentSource { hub, mirror, store, .. }: &AssignmentSource,
-    member: &str,
-) -> Result<Vec<(String, RolloutAssignment)>, ReadError> {
-    let stored = store.get(keys::EPOCH).await?;
-    let epoch = min_epoch(store, stored.and_then(|entry| decode(keys::EPOCH, &entry.value)));
-    let prefix = keys::assignments_of(member);
-    let (mut assignments, mut after) = (Vec::new(), None::<String>);
-    let revision = loop {
-        let page = store.range(&prefix, after.as_deref(), PAGE_SIZE).await?;
-        after = page.items.last().map(|item| item.key.clone());
-        for item in page.items {
-            let Some(Key::Assignment { rollout, .. }) = Key::parse(&item.key) else { continue };
-            let Some(mut spec) = decode::<RolloutAssignmentSpec>(&item.key, &item.value) else { continue };
-            if spec.fence.epoch < epoch || spec.on_behalf_of.is_some() {
-                continue;
-            }
-            spec.fence.generation = i64::try_from(item.revision).unwrap_or(i64::MAX);
-            assignments.push((rollout.to_owned(), mirror::build_assignment(rollout, spec)));
-        }
-        if !page.more {
-            break page.revision;
-        }
-    };
-    if member == hub.hub_member_name {
-        // Assignments for objects on the hub are stored under the members that they are for, so read them from the
-        // store mirror. After this wait the mirror is at least as new as the read above.
-        mirror.wait_for(revision).await;
-        assignments.extend(hub_assignments(member, &mirror.read(), epoch, |_, _| true));
-    }
-    Ok(assignments)
-}
-
-/// Returns the assignments for objects on the hub, named and formatted for the hub's agent. Only those that match
-/// `include` by name and generation are cloned, because a large fleet may have one per member.
-fn hub_assignments(
-    hub_member: &str,
-    mirror: &Mirror,
-    epoch: i64,
-    include: impl Fn(&str, i64) -> bool,
-) -> Vec<(String, RolloutAssignment)> {
-    let current_assignments = mirror.hub_assignments().filter(|assignment| assignment.spec.fence.epoch >= epoch);
-    let named = current_assignments
-        .filter_map(|assignment| Some((assignment.spec.on_behalf_of.as_ref()?.assignment_name(), assignment)));
-    let included = named.filter(|(name, assignment)| include(name, assignment.spec.fence.generation));
-    included.map(|(name, assignment)| (name, assignment.clone().to_hub(hub_member))).collect()
 }
 
 /// The agent disconnected or should reconnect to another replica.
 struct StreamEnd;
 
-struct Stream<'a> {
-    service: &'a StreamService,
-    member: &'a str,
-    sender: mpsc::Sender<Result<Bytes, std::io::Error>>,
-    /// The generation of the last assignment fence sent, by assignment name.
-    sent_generations: BTreeMap<String, i64>,
+/// What a stream has to send. Each level includes the previous one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Due {
+    Nothing,
+    /// New assignments and queries.
+    Changes,
+    /// `Synced`, and `Upload` or `Confirmed` if they apply.
+    Status,
 }
 
-impl Stream<'_> {
-    async fn run(
-        mut self,
-        initial: Vec<(String, RolloutAssignment)>,
-        wake: &mut watch::Receiver<()>,
-        authorize: impl Fn() -> Result<(), String>,
-    ) -> Result<(), StreamEnd> {
-        for (rollout, assignment) in initial {
-            self.send_assignment(rollout, assignment).await?;
+/// The next lines: `chunks`, followed by `tail`.
+#[derive(Default)]
+struct Output {
+    chunks: Vec<Bytes>,
+    tail: Vec<u8>,
+}
+
+impl Output {
+    fn push_event(&mut self, event: &AssignmentEvent) {
+        self.push_line([encode(event).into()]);
+    }
+
+    fn push_line(&mut self, parts: impl IntoIterator<Item = Bytes>) {
+        for part in parts {
+            if part.len() <= MAX_COPIED_BYTES || self.tail.is_empty() {
+                self.tail.extend_from_slice(&part);
+            } else {
+                self.chunks.extend([std::mem::take(&mut self.tail).into(), part]);
+            }
         }
-        let mut next_heartbeat = Instant::now();
-        let mut partitioned = self.service.partitioned.clone();
-        let mut upload_requests = self.service.wakers.upload_requests();
-        let mut request_upload = true;
-        loop {
-            if *partitioned.borrow_and_update() {
-                return Err(StreamEnd);
-            }
-            if let Err(reason) = authorize() {
-                tracing::warn!(reason, member = self.member, "closing assignment stream");
-                return Err(StreamEnd);
-            }
-            if Instant::now() >= next_heartbeat {
-                self.send_event(&AssignmentEvent::Synced).await?;
-                request_upload = true;
-                next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
-            }
-            if std::mem::take(&mut request_upload) && !self.service.source.mirror.read().has_uploaded(self.member) {
-                self.send_event(&AssignmentEvent::Upload).await?;
-            }
-            for (rollout, assignment) in self.unsent_assignments() {
-                self.send_assignment(rollout, assignment).await?;
-            }
-            for query in self.service.member_queries.take_unsent(self.member, Instant::now()) {
-                self.send_event(&AssignmentEvent::Query(query)).await?;
-            }
-            tokio::select! {
-                () = self.sender.closed() => return Err(StreamEnd),
-                changed = wake.changed() => changed.map_err(|_| StreamEnd)?,
-                changed = upload_requests.changed() => {
-                    changed.map_err(|_| StreamEnd)?;
-                    request_upload = true;
+        self.tail.push(b'\n');
+    }
+}
+
+struct Stream<S> {
+    service: Arc<StreamService>,
+    member: String,
+    subscriber: S,
+    wake: watch::Receiver<()>,
+    upload_requests: watch::Receiver<i64>,
+    partitioned: watch::Receiver<bool>,
+    heartbeats: stream::Fuse<BodyDataStream>,
+    heartbeat_count: u64,
+    last_heartbeat: Instant,
+    /// The store's revision and epoch when the stream opened, until the mirror has reached them.
+    opened_at: Option<(u64, Option<i64>)>,
+    backlog: Backlog,
+    due: Due,
+    output: Output,
+}
+
+impl<S> Drop for Stream<S> {
+    fn drop(&mut self) {
+        self.service.open_streams.dec();
+    }
+}
+
+impl<S: Subscriber> Stream<S> {
+    /// Waits until `output` has at least one line.
+    async fn fill_output(&mut self) -> Result<(), StreamEnd> {
+        while self.output.tail.is_empty() {
+            let has_heartbeat = if self.due == Due::Nothing {
+                self.wait_for_event().await?
+            } else {
+                matches!(self.heartbeats.next().now_or_never(), Some(Some(Ok(_))))
+            };
+            if has_heartbeat {
+                self.last_heartbeat = Instant::now();
+                self.heartbeat_count += 1;
+                if self.heartbeat_count % 2 == 1 {
+                    self.due = Due::Status;
                 }
-                changed = partitioned.changed() => changed.map_err(|_| StreamEnd)?,
-                () = tokio::time::sleep_until(next_heartbeat) => {}
+            }
+            // A revocation or rebinding wakes the stream, so a heartbeat alone needs no authorization.
+            if self.due != Due::Nothing {
+                // Boxed, so that an idle stream does not hold the memory of this future.
+                Box::pin(self.write_due_events()).await?;
+            }
+            if has_heartbeat {
+                self.subscriber.record_heartbeat(&self.member);
+                self.output.push_event(&AssignmentEvent::Ack);
             }
         }
-    }
-
-    /// Returns the assignments that are newer than those already sent. The mirror may lag behind the initial read,
-    /// never the reverse.
-    fn unsent_assignments(&mut self) -> Vec<(String, RolloutAssignment)> {
-        let mirror = self.service.source.mirror.read();
-        let epoch = min_epoch(&self.service.source.store, mirror.epoch);
-        let own_assignments = mirror
-            .assignments_of(self.member)
-            .filter(|(_, assignment)| assignment.spec.fence.epoch >= epoch && assignment.spec.on_behalf_of.is_none());
-        let is_unsent =
-            |name: &str, generation: i64| self.sent_generations.get(name).is_none_or(|sent| *sent < generation);
-        let own_assignments =
-            own_assignments.filter(|(name, assignment)| is_unsent(name, assignment.spec.fence.generation));
-        let mut unsent: Vec<_> = own_assignments.map(|(name, assignment)| (name.clone(), assignment.clone())).collect();
-        if self.member == self.service.source.hub.hub_member_name {
-            unsent.extend(hub_assignments(self.member, &mirror, epoch, is_unsent));
-        }
-        unsent
-    }
-
-    async fn send_assignment(&mut self, rollout: String, mut assignment: RolloutAssignment) -> Result<(), StreamEnd> {
-        // The leader is about to forget an assignment that was made for an earlier binding.
-        if !super::has_current_binding(&self.service.source.mirror.read(), self.member, &assignment) {
-            return Ok(());
-        }
-        let is_supported =
-            manifests::is_supported_by_agent(&self.service.source.mirror.read(), self.member, &assignment);
-        if !is_supported {
-            tracing::warn!(rollout, member = self.member, "assignment not sent: agent version does not support it");
-            return Ok(());
-        }
-        fault::crash_point(fault::Stage::Act);
-        self.service.source.payloads.fill_manifests(&mut assignment).await.map_err(|error| {
-            tracing::warn!(%error, rollout, "failed to read the manifests of an assignment");
-            StreamEnd
-        })?;
-        let generation = assignment.spec.fence.generation;
-        let span = telemetry::span("assign", &assignment.spec.rollout.uid, assignment.spec.rollout.run);
-        self.send_event(&AssignmentEvent::Assign(assignment)).instrument(span).await?;
-        self.sent_generations.insert(rollout, generation);
         Ok(())
     }
 
-    async fn send_event(&self, event: &AssignmentEvent) -> Result<(), StreamEnd> {
-        let mut line = serde_json::to_vec(event).map_err(|error| {
-            tracing::error!(%error, "failed to encode an assignment");
-            StreamEnd
-        })?;
-        line.push(b'\n');
-        self.sender.send(Ok(Bytes::from(line))).await.map_err(|_| StreamEnd)
+    /// Waits until something is due or a heartbeat arrives. Returns true for a heartbeat.
+    async fn wait_for_event(&mut self) -> Result<bool, StreamEnd> {
+        let (changed, due) = tokio::select! {
+            biased;
+            changed = self.partitioned.changed() => (changed, Due::Changes),
+            changed = self.upload_requests.changed() => (changed, Due::Status),
+            changed = self.wake.changed() => (changed, Due::Changes),
+            Some(data) = self.heartbeats.next() => return data.map(|data| !data.is_empty()).map_err(|_| StreamEnd),
+        };
+        self.due = due;
+        self.backlog.retry_withheld();
+        changed.map(|()| false).map_err(|_| StreamEnd)
     }
+
+    async fn write_due_events(&mut self) -> Result<(), StreamEnd> {
+        let service = Arc::clone(&self.service);
+        let mirror = &service.source.mirror;
+        if let Some((revision, epoch)) = self.opened_at.take() {
+            mirror.wait_for(revision).await;
+            // After a store loss, the mirror may still show the old store with its higher revision.
+            if mirror.read().epoch != epoch {
+                return Err(StreamEnd);
+            }
+        }
+        if *self.partitioned.borrow() {
+            return Err(StreamEnd);
+        }
+        if let Err(reason) = self.subscriber.authorize(&self.member) {
+            tracing::warn!(reason, member = self.member, "closing assignment stream");
+            return Err(StreamEnd);
+        }
+        let Some(batch) = self.take_assignments() else {
+            let revision = mirror.read().consistent_from;
+            mirror.wait_for(revision).await;
+            return Ok(());
+        };
+        if batch.is_empty() && std::mem::replace(&mut self.due, Due::Nothing) == Due::Status {
+            self.write_status(&mirror.read());
+        }
+        for assignment in batch {
+            self.output.push_line(encode_assignment(&service.source, assignment).await?);
+        }
+        if self.last_heartbeat.elapsed() < STALE_AFTER {
+            for query in service.member_queries.take_unsent(&self.member, Instant::now()) {
+                self.output.push_event(&AssignmentEvent::Query(query));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next assignments to send, or `None` while the mirror is reloading.
+    fn take_assignments(&mut self) -> Option<Vec<RolloutAssignment>> {
+        let AssignmentSource { hub, mirror, store, .. } = &self.service.source;
+        let mirror = mirror.read();
+        mirror.is_consistent().then(|| {
+            self.backlog.refill(&mirror, &self.member, &hub.hub_member_name, min_epoch(store, mirror.epoch));
+            self.backlog.take_batch(&mirror, &self.member)
+        })
+    }
+
+    fn write_status(&mut self, mirror: &Mirror) {
+        self.output.push_event(&AssignmentEvent::Synced);
+        if !mirror.has_uploaded(&self.member) {
+            self.output.push_event(&AssignmentEvent::Upload);
+        } else if self.heartbeat_count > 0 && is_confirmed(mirror, &self.member) {
+            self.output.push_event(&AssignmentEvent::Confirmed);
+        }
+    }
+}
+
+/// Returns true if the store has nothing that a healthy agent would correct: a blocking error, or a sighting of another
+/// cluster.
+fn is_confirmed(mirror: &Mirror, member: &str) -> bool {
+    let bound = mirror.bindings.record(member).map(|record| &record.binding.cluster_id);
+    mirror.bindings.sighting(member).is_some_and(|sighting| Some(&sighting.request.cluster_id) == bound)
+        && mirror.member(member).is_none_or(|stored| stored.problem.is_none())
+}
+
+async fn encode_assignment(source: &AssignmentSource, assignment: RolloutAssignment) -> Result<[Bytes; 3], StreamEnd> {
+    fault::crash_point(fault::Stage::Act);
+    let event = AssignmentEvent::Assign(assignment);
+    let AssignmentEvent::Assign(RolloutAssignment { spec, .. }) = &event else { return Err(StreamEnd) };
+    let span = telemetry::span("assign", &spec.rollout.uid, spec.rollout.run);
+    source.payloads.insert_manifests(spec, encode(&event)).instrument(span).await.map_err(|error| {
+        tracing::warn!(%error, rollout = spec.rollout.name, "failed to read the manifests of an assignment");
+        StreamEnd
+    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use store::Op;
+use tower::ServiceExt as _;
 
 use super::*;
 use crate::common::records::put;
@@ -22,14 +23,30 @@ async fn replica_with(records: Vec<Op>) -> TestReplica {
     replica
 }
 
+struct Authorized;
+
+impl Subscriber for Authorized {
+    fn authorize(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn record_heartbeat(&self, _: &str) {}
+}
+
+fn split_lines(chunks: Lines) -> Lines {
+    let split =
+        |chunk: Bytes| chunk.split_inclusive(|byte| *byte == b'\n').map(Bytes::copy_from_slice).collect::<Vec<_>>();
+    chunks.map(split).flat_map(stream::iter).boxed()
+}
+
 async fn open(replica: &TestReplica, member: &str) -> Lines {
-    replica.stream_service().open(member.to_owned(), || Ok(())).await.unwrap()
+    split_lines(replica.stream_service().open(member.to_owned(), Authorized, Body::empty()).await.unwrap())
 }
 
 /// Returns the rollout name of the next assignment, or the debug form of any other event. Returns `None` once the
 /// stream has ended.
 async fn next_event(lines: &mut Lines) -> Option<String> {
-    let line = with_timeout(lines.recv()).await?.unwrap();
+    let line = with_timeout(lines.next()).await?;
     Some(match serde_json::from_slice(&line).unwrap() {
         AssignmentEvent::Assign(assignment) => assignment.spec.rollout.name,
         other => format!("{other:?}"),
@@ -98,5 +115,62 @@ async fn rule_50_only_hub_agent_receives_and_reports_hub_assignments() {
     let invalid = json!({"member": "a/b", "rollout": "a", "name": "a-{{cluster}}"});
     assert_eq!(report(&replica, "hub", &invalid).await, (422, false), "the name is not a valid key segment");
     assert_eq!(report(&replica, "hub", &on_behalf_of).await, (204, true));
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_overtakes_the_backlog_and_replaces_its_unsent_assignment() {
+    let replica =
+        replica_with((10..50).map(|number| assignment(&format!("r{number}"), EPOCH, &json!({}))).collect()).await;
+    let mut lines = open(&replica, "m1").await;
+    let mut events = vec![next_event(&mut lines).await.unwrap()];
+    replica.write(vec![assignment("r30", EPOCH, &json!({"intent": "Rollback"}))]).await;
+    while events.last().unwrap() != "Synced" {
+        events.push(next_event(&mut lines).await.unwrap());
+    }
+    assert_eq!((events[16].as_str(), events.len()), ("r30", 41));
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_on_the_stream_count_until_the_member_is_removed() {
+    let replica = TestReplica::with_records(Vec::new()).await;
+    let (sender, heartbeats) = futures::channel::mpsc::unbounded::<std::io::Result<&str>>();
+    let request = axum::http::Request::post("/v1/assignments").body(Body::from_stream(heartbeats)).unwrap();
+    let response = replica.routes(mtls::Role::Member, "m1").oneshot(request).await.unwrap();
+    let mut lines = split_lines(response.into_body().into_data_stream().map(Result::unwrap).boxed());
+    assert_eq!(next_event(&mut lines).await.unwrap(), "Synced");
+    let was_seen = || !replica.caches.liveness.lock().take_unforwarded(Instant::now()).is_empty();
+    assert!(was_seen());
+    for expected in [&["Synced", "Ack"][..], &["Ack"], &["Synced", "Ack"]] {
+        sender.unbounded_send(Ok("\n")).unwrap();
+        for event in expected {
+            assert_eq!(next_event(&mut lines).await.unwrap(), *event);
+        }
+        assert!(was_seen());
+    }
+    replica.caches.hub.update(|hub| hub.remove_member("m1"));
+    sender.unbounded_send(Ok("\n")).unwrap();
+    assert_eq!(next_event(&mut lines).await, None);
+    assert!(!was_seen());
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_is_not_confirmed_while_the_store_has_another_cluster_or_a_problem() {
+    let binding = crds::Binding { serial: 7, cluster_id: "x".to_owned() };
+    let record = crate::common::records::BindingRecord { binding, ..Default::default() };
+    let sighting = |id| put(keys::sighting("m1"), &json!({"member": "m1", "clusterID": id, "at": 0}));
+    let problem = crds::AgentProblem::new(crds::ProblemReason::BindingFailed, "denied");
+    let replica = replica_with(Vec::new()).await;
+    for (write, expected) in [
+        (put(keys::binding("m1"), &record), false),
+        (sighting("y"), false),
+        (sighting("x"), true),
+        (put(keys::problem("m1"), &problem), false),
+    ] {
+        replica.write(vec![write.unwrap()]).await;
+        assert_eq!(is_confirmed(&replica.caches.mirror.read(), "m1"), expected);
+    }
     replica.close().await;
 }

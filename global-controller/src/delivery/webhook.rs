@@ -103,15 +103,20 @@ impl Pusher {
     }
 
     fn enqueue(&mut self, dirty: DirtySet) {
-        let keys: Vec<AssignmentKey> = if dirty.everything {
-            self.source
-                .mirror
-                .read()
-                .all_assignments()
-                .map(|(member, rollout)| (member.clone(), rollout.clone()))
-                .collect()
-        } else {
-            dirty.assignments.into_iter().collect()
+        let keys: Vec<AssignmentKey> = {
+            let (hub, mirror) = (self.source.hub.read(), self.source.mirror.read());
+            let has_webhook =
+                |name: &str| hub.member(name).is_some_and(|object| object.spec.connection.endpoint.is_some());
+            let hub_has_webhook = has_webhook(&self.source.hub.hub_member_name);
+            let may_post = |member: &str, rollout: &str| {
+                has_webhook(member) || (hub_has_webhook && mirror.is_on_hub(member, rollout))
+            };
+            if dirty.everything {
+                let all = mirror.all_assignments().filter(|(member, rollout)| may_post(member, rollout));
+                all.map(|(member, rollout)| (member.clone(), rollout.clone())).collect()
+            } else {
+                dirty.assignments.into_iter().filter(|(member, rollout)| may_post(member, rollout)).collect()
+            }
         };
         let now = Instant::now();
         for key in keys {
@@ -224,27 +229,27 @@ async fn post(
     payloads: Arc<PayloadCache>,
     client: Result<reqwest::Client, mtls::Error>,
     url: String,
-    mut assignment: RolloutAssignment,
+    assignment: RolloutAssignment,
 ) -> (Fence, PostOutcome, std::time::Instant) {
     let started = std::time::Instant::now();
     let fence = assignment.spec.fence;
-    if let Err(error) = payloads.fill_manifests(&mut assignment).await {
-        return (fence, PostOutcome::Failed(crate::common::logging::with_causes(&error)), started);
-    }
+    let body = match payloads.insert_manifests(&assignment.spec, super::encode(&assignment)).await {
+        Ok(parts) => parts.concat(),
+        Err(error) => return (fence, PostOutcome::Failed(crate::common::logging::with_causes(&error)), started),
+    };
     let client = match client {
         Ok(client) => client,
         Err(error) => return (fence, PostOutcome::Failed(crate::common::logging::with_causes(&error)), started),
     };
-    let outcome =
-        match client.post(url).headers(telemetry::trace_headers()).timeout(POST_TIMEOUT).json(&assignment).send().await
-        {
-            // A conflict means that the agent has seen a higher assignment fence, so it already has a newer assignment.
-            Ok(response) if response.status().is_success() || response.status() == reqwest::StatusCode::CONFLICT => {
-                PostOutcome::Delivered
-            }
-            Ok(response) => PostOutcome::Failed(crate::common::logging::describe_error_response(response).await),
-            Err(error) => PostOutcome::Failed(crate::common::logging::with_causes(&error)),
-        };
+    let request = client.post(url).header(reqwest::header::CONTENT_TYPE, "application/json").body(body);
+    let outcome = match request.headers(telemetry::trace_headers()).timeout(POST_TIMEOUT).send().await {
+        // A conflict means that the agent has seen a higher assignment fence, so it already has a newer assignment.
+        Ok(response) if response.status().is_success() || response.status() == reqwest::StatusCode::CONFLICT => {
+            PostOutcome::Delivered
+        }
+        Ok(response) => PostOutcome::Failed(crate::common::logging::describe_error_response(response).await),
+        Err(error) => PostOutcome::Failed(crate::common::logging::with_causes(&error)),
+    };
     (fence, outcome, started)
 }
 

@@ -1,6 +1,6 @@
 //! Forwards heartbeats from followers to the leader, which responds with the heartbeat ages of all members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(crate) const MAX_HEARTBEATS: usize = 10_000;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct HeartbeatResponse {
     /// Milliseconds since each member's last heartbeat on any replica.
-    pub age_millis: BTreeMap<String, u64>,
+    pub age_millis: HashMap<String, u64>,
     /// Queries for the members whose streams are on the forwarding replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub member_queries: BTreeMap<String, Vec<MemberQuery>>,

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod agent_test;
+mod batch_writer;
 mod binding;
 pub(crate) mod enrollment;
 pub(crate) mod ingest;
@@ -16,6 +17,7 @@ pub(crate) mod uploads;
 #[cfg(test)]
 mod uploads_test;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -26,12 +28,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use crds::{Heartbeats, MemberQueryResponse, RegisterRequest, Reports, Upload};
+use futures::StreamExt as _;
 use mtls::{CloseConnection, Peer, Role, buffer_body};
 use serde::Deserialize;
 use store::Store;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
 
 use crate::analysis::MemberQueries;
 use crate::cache::{Liveness, SharedHub, SharedMirror};
@@ -43,9 +45,10 @@ use crate::context::Context;
 use crate::delivery::stream::StreamService;
 use crate::ha::clock_skew::TimeResponse;
 use crate::ha::heartbeats::{HeartbeatResponse, MAX_HEARTBEATS};
+use crate::server::agent::batch_writer::BatchWriter;
 use crate::server::agent::ingest::{IngestState, commit_or_reject};
 use crate::server::agent::rate_limit::{WriteBudgets, WriteKind};
-use crate::server::auth::member::{self, MemberAuth};
+use crate::server::auth::member::{self, MemberAuth, StreamPeer};
 use crate::server::error::ApiError;
 use crate::server::guard;
 
@@ -74,14 +77,14 @@ pub(crate) fn router(context: &Context, budgets: Arc<WriteBudgets>, peer_client:
     let bindings = (ingest.clone(), Arc::clone(&caches.streams));
     Router::new()
         .route("/v1/register", post(register))
-        .route("/v1/reports", post(post_reports))
+        .route("/v1/reports", post(post_reports).with_state((ingest.clone(), BatchWriter::new(store.clone()))))
         .route("/v1/uploads", post(post_upload))
         .with_state(ingest)
         .route("/v1/bind", post(binding::bind).with_state(bindings))
         .route("/v1/heartbeats", post(post_heartbeats).with_state(heartbeats))
         .route("/v1/problems", post(problems::post_problem).with_state(problems::ProblemStore::new(context)))
         .route("/v1/samples", post(post_samples).with_state(samples))
-        .route("/v1/assignments", get(stream_assignments).with_state(context.stream_service()))
+        .route("/v1/assignments", post(stream_assignments).with_state(context.stream_service()))
         .route("/v1/time", get(get_time))
         .layer(middleware::from_fn_with_state(MemberAuth::new(context), member::read_binding))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
@@ -119,7 +122,6 @@ pub(crate) fn with_authorization(
     routes: Router,
 ) -> Router {
     routes
-        .layer(middleware::from_fn(buffer_body))
         .layer(middleware::from_fn_with_state((hub_cache, mirror), authorize_peer))
         .layer(middleware::from_fn_with_state((metrics, "agents"), guard::count_rejections))
 }
@@ -137,7 +139,8 @@ async fn authorize_peer(
     if peer.role != Role::Replica && REPLICA_ONLY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
         return Err(ApiError::Forbidden(format!("'{}' is not a replica", peer.name)));
     }
-    Ok(next.run(request).await)
+    // The body of a stream never ends. Its data is discarded, and flow control bounds what is unread.
+    Ok(if path == "/v1/assignments" { next.run(request).await } else { buffer_body(request, next).await })
 }
 
 async fn register(
@@ -187,13 +190,13 @@ async fn post_heartbeats(
 }
 
 async fn post_reports(
-    State(ingest): State<IngestState>,
+    State((ingest, writer)): State<(IngestState, Arc<BatchWriter>)>,
     Extension(auth): Extension<MemberAuth>,
     Extension(peer): Extension<Peer>,
     Json(Reports { reports }): Json<Reports>,
 ) -> Result<StatusCode, ApiError> {
     auth.authorize_and_mark_seen(&peer, reports.iter().map(|item| item.member.as_str()))?;
-    reports::store_reports(&ingest, reports).await?;
+    reports::store_reports(&ingest, &writer, reports).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -254,17 +257,12 @@ async fn stream_assignments(
     Extension(auth): Extension<MemberAuth>,
     Extension(peer): Extension<Peer>,
     Query(StreamParams { member }): Query<StreamParams>,
+    heartbeats: Body,
 ) -> Result<Response, ApiError> {
     let member = member.unwrap_or_else(|| peer.name.clone());
     auth.authorize_and_mark_seen(&peer, [member.as_str()])?;
-    let (hub_cache, mirror, name) =
-        (Arc::clone(&streams.source.hub), Arc::clone(&streams.source.mirror), member.clone());
-    let authorize = move || {
-        member::check_certificate(&hub_cache, &mirror, &peer).map_err(|rejection| rejection.to_string())?;
-        auth.authorize(&peer, &name).map_err(|rejection| rejection.to_string())
-    };
-    let lines = streams.open(member, authorize).await?;
-    let mut response = Response::new(Body::from_stream(ReceiverStream::new(lines)));
+    let lines = streams.open(member, StreamPeer { auth, peer }, heartbeats).await?;
+    let mut response = Response::new(Body::from_stream(lines.map(Ok::<_, Infallible>)));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/jsonl"));
     Ok(response)
 }

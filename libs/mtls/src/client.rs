@@ -18,6 +18,8 @@ use crate::{Identity, Peer, Role};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval and timeout of HTTP/2 pings. They detect a dead peer within seconds instead of TCP's 15 minutes.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// Idle time before an agent pings. It exceeds the heartbeat interval, so an agent that gets acknowledgments never pings.
+const AGENT_PING_INTERVAL: Duration = Duration::from_millis(5_500);
 /// HTTP/2 flow-control window of each stream to a remote agent, in bytes.
 const REMOTE_AGENT_STREAM_WINDOW: u32 = 256 * 1024;
 
@@ -29,7 +31,8 @@ pub fn client(identity: &Arc<Identity>, server_role: Role) -> Result<reqwest::Cl
 /// Creates a client for replicas, optionally through a proxy such as `http://proxy:3128`. The proxy uses CONNECT and
 /// sees only the destination.
 pub fn client_with_proxy(identity: &Arc<Identity>, proxy: Option<&str>) -> Result<reqwest::Client, Error> {
-    Ok(with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?.build()?)
+    let builder = with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?;
+    Ok(builder.http2_keep_alive_interval(AGENT_PING_INTERVAL).build()?)
 }
 
 /// Creates a client like [`client_with_proxy`] for a remote agent, whose members share one connection.

@@ -5,19 +5,20 @@
 //! agent and replica. One client therefore cannot evict another client's authenticated connections.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::Router;
+use axum::extract::Request;
 use axum::response::Response;
-use axum::{Extension, Router, middleware};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
@@ -31,6 +32,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tower::ServiceExt as _;
 
 use crate::bodies::{BodyLimiter, BodyLimits};
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot, track_body};
@@ -47,6 +49,13 @@ pub(crate) const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Interval and timeout of HTTP/2 pings. They detect a dead peer within seconds and end its streams.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// Idle time before an agent is pinged. It exceeds three heartbeat intervals, so the timer rarely wakes a connection.
+const AGENT_PING_INTERVAL: Duration = Duration::from_secs(16);
+/// HTTP/2 flow control window of a remote agent's connection. `h2` allows one unread small frame per 512 bytes of it, and
+/// every stream can have an unread heartbeat.
+const REMOTE_AGENT_WINDOW_BYTES: u32 = 1_024 * MAX_REMOTE_AGENT_STREAMS;
+/// Maximum unsent data per response to an agent. A rollback cannot overtake this data.
+const AGENT_SEND_BUFFER_BYTES: usize = 32 * 1024;
 /// Maximum number of concurrent handshakes. Each normally takes milliseconds.
 const MAX_PENDING_HANDSHAKES: usize = 512;
 /// Maximum number of unauthenticated connections in total, and the lifetime of each, which is enough for one request.
@@ -124,6 +133,8 @@ pub async fn serve_all(
     shutdown: CancellationToken,
 ) -> Result<(), Error> {
     let acceptor = TlsAcceptor::from(Arc::new(config(identity, routes.anonymous.is_some())?));
+    // Otherwise axum builds a handler's route for each request.
+    let routes = Routes { authenticated: routes.authenticated.with_state(()), ..routes };
     let server = Arc::new(Server {
         acceptor,
         routes,
@@ -251,7 +262,8 @@ struct ClientLimiters {
 
 impl Server {
     async fn handle_connection(self: Arc<Self>, stream: TcpStream, source: Source, watcher: Watcher) {
-        let Some(mut stream) = self.handshake(stream, source).await else { return };
+        // A future is as large as its largest state, for the life of the connection. Boxes keep it small.
+        let Some(mut stream) = Box::pin(self.handshake(stream, source)).await else { return };
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         // The handshake has already validated the subject, and whether a certificate is optional.
         let (peer, has_certificate) = (certificate.and_then(Peer::from_certificate), certificate.is_some());
@@ -271,14 +283,14 @@ impl Server {
         let _ = AbortOnDropHandle::new(serving).await;
     }
 
-    async fn handshake(&self, stream: TcpStream, source: Source) -> Option<TlsStream<TcpStream>> {
+    async fn handshake(&self, stream: TcpStream, source: Source) -> Option<Box<TlsStream<TcpStream>>> {
         // Send small frames immediately, because replicas wait for them.
         let _ = stream.set_nodelay(true);
         let slot = self.acquire_slot(&self.handshakes, Some(source));
         let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.acceptor.accept(stream));
         tokio::select! {
             result = handshake => match result {
-                Ok(Ok(stream)) => return Some(stream),
+                Ok(Ok(stream)) => return Some(Box::new(stream)),
                 Ok(Err(error)) => {
                     self.rejections.record(RejectionReason::Handshake);
                     tracing::debug!(%error, "TLS handshake failed");
@@ -291,34 +303,28 @@ impl Server {
     }
 
     /// Serves the requests of a connection until it closes.
-    async fn serve(&self, stream: TlsStream<TcpStream>, peer: Option<Peer>, source: Source, watcher: Watcher) {
+    async fn serve(&self, stream: Box<TlsStream<TcpStream>>, peer: Option<Peer>, source: Source, watcher: Watcher) {
         let router = if peer.is_some() { Some(&self.routes.authenticated) } else { self.routes.anonymous.as_ref() };
-        let Some(mut router) = router.cloned() else { return };
+        let Some(router) = router.cloned() else { return };
         let role = peer.as_ref().map(|peer| peer.role);
         let limiters = self.client_limiters(peer.as_ref());
         let slot = Arc::new(self.acquire_slot(&limiters.connections, peer.is_none().then_some(source)));
-        if let Some(bodies) = limiters.bodies {
-            router = router.layer(Extension(bodies));
-        }
-        router = match peer {
-            Some(peer) => router.layer(Extension(peer)),
-            None => router.layer(Extension(source)),
-        };
-        let service =
-            TowerToHyperService::new(router.layer(middleware::from_fn_with_state(Arc::clone(&slot), track_request)));
-        let mut builder = Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new());
-        if role.is_none() {
-            builder.http1().max_buf_size(MAX_HEADER_BYTES);
-            builder.http2().initial_connection_window_size(ANONYMOUS_WINDOW_BYTES);
-        }
-        builder
-            .http2()
-            .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .max_concurrent_streams(ClientLimits::for_role(role).streams);
-        let serving = watcher.watch(builder.serve_connection(TokioIo::new(stream), service).into_owned());
+        let request_slot = Arc::clone(&slot);
+        // `Router::layer` would copy every route for each connection.
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            let extensions = request.extensions_mut();
+            if let Some(bodies) = &limiters.bodies {
+                extensions.insert(Arc::clone(bodies));
+            }
+            if let Some(peer) = &peer {
+                extensions.insert(peer.clone());
+            } else {
+                extensions.insert(source);
+            }
+            Box::pin(handle_request(router.clone(), Arc::clone(&request_slot), request))
+        });
+        let serving =
+            Box::pin(watcher.watch(http_builder(role).serve_connection(TokioIo::new(stream), service).into_owned()));
         let expired = async {
             match role {
                 Some(_) => std::future::pending().await,
@@ -357,6 +363,35 @@ impl Server {
     }
 }
 
+/// Returns the HTTP settings for a client with this role.
+fn http_builder(role: Option<Role>) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new());
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE)
+        .max_concurrent_streams(ClientLimits::for_role(role).streams);
+    match role {
+        None => {
+            builder.http1().max_buf_size(MAX_HEADER_BYTES);
+            builder.http2().initial_connection_window_size(ANONYMOUS_WINDOW_BYTES);
+        }
+        Some(Role::Member) => {
+            builder.http2().max_send_buf_size(AGENT_SEND_BUFFER_BYTES).keep_alive_interval(AGENT_PING_INTERVAL);
+            // Every distinct `Date` would stay in the connection's HPACK table.
+            builder.http2().auto_date_header(false);
+        }
+        Some(Role::RemoteAgent) => {
+            builder.http2().max_send_buf_size(AGENT_SEND_BUFFER_BYTES);
+            builder.http2().initial_connection_window_size(REMOTE_AGENT_WINDOW_BYTES);
+        }
+        Some(Role::Replica) => {}
+    }
+    builder
+}
+
 /// Re-registers the socket with the current runtime's I/O driver.
 fn move_to_current_runtime(stream: &mut TcpStream) -> std::io::Result<()> {
     let duplicate = std::net::TcpStream::from(stream.as_fd().try_clone_to_owned()?);
@@ -371,12 +406,16 @@ fn move_to_current_runtime(stream: &mut TcpStream) -> std::io::Result<()> {
 #[derive(Clone, Copy, Debug)]
 pub struct CloseConnection;
 
-/// Middleware that marks the connection as busy during a request, and closes it after a [`CloseConnection`] response.
-async fn track_request(State(slot): State<Arc<ConnectionSlot>>, request: Request, next: Next) -> Response {
+/// Marks the connection as busy during a request, and closes it after a [`CloseConnection`] response.
+async fn handle_request(
+    router: Router,
+    slot: Arc<ConnectionSlot>,
+    request: Request<Incoming>,
+) -> Result<Response, Infallible> {
     let guard = slot.start_request();
-    let response = next.run(request).await;
+    let response = router.oneshot(request).await?;
     if response.extensions().get::<CloseConnection>().is_some() {
         slot.close_soon();
     }
-    response.map(|body| track_body(body, guard))
+    Ok(response.map(|body| track_body(body, guard)))
 }

@@ -101,16 +101,20 @@ impl HighWaterMarks {
     /// floor rises to their fence.
     pub fn raise(&mut self, spec: &RolloutAssignmentSpec, in_use: &BTreeSet<Target>) -> Result<usize, MarksFull> {
         let key = Target::from(spec).to_string();
-        self.marks.insert(key.clone(), HighWaterMark { fence: spec.fence, rollout: spec.rollout.name.clone() });
+        let replaced =
+            self.marks.insert(key.clone(), HighWaterMark { fence: spec.fence, rollout: spec.rollout.name.clone() });
         let excess = self.marks.len().saturating_sub(MAX_MARKS);
         if excess == 0 {
             return Ok(0);
         }
-        let in_use: BTreeSet<String> = in_use.iter().map(Target::to_string).chain([key]).collect();
+        let in_use: BTreeSet<String> = in_use.iter().map(Target::to_string).chain([key.clone()]).collect();
         let tombstones = self.marks.iter().filter(|(key, _)| !in_use.contains(*key));
         let mut tombstones: Vec<(Fence, String)> = tombstones.map(|(key, mark)| (mark.fence, key.clone())).collect();
         tombstones.sort();
         if tombstones.len() < excess {
+            // The rest of a batch still stores these marks.
+            self.marks.remove(&key);
+            self.marks.extend(replaced.map(|mark| (key, mark)));
             return Err(MarksFull);
         }
         for (fence, key) in tombstones.into_iter().take(excess) {

@@ -108,7 +108,7 @@ pub async fn check_other_clients_unaffected(playground: &Playground) {
     eventually("the simulated member to connect again", || async {
         let ca = playground.ca();
         let client = ca.client(&ca.issue(MEMBER_ORGANIZATION, OTHER)?)?;
-        let response = client.get(format!("{}/v1/assignments", playground.agents_url(&id)?)).send().await?;
+        let response = client.post(format!("{}/v1/assignments", playground.agents_url(&id)?)).send().await?;
         Ok(if response.status().is_success() { Ok(()) } else { Err(response.status().to_string()) })
     })
     .await;

@@ -68,7 +68,7 @@ fn agent_routes() -> Vec<Route<4>> {
             [204, 403, AUTHORIZED, 403],
         ),
         // Each member receives only its own assignments.
-        get("/v1/assignments", [200, 200, 403, 403]),
+        post("/v1/assignments", json!({}), [200, 200, 403, 403]),
         get("/v1/time", [403, 403, 200, 403]),
         post("/raft/hello", json!({}), [403, 403, AUTHORIZED, 403]),
         post("/raft/stream", json!({}), [403, 403, AUTHORIZED, 403]),

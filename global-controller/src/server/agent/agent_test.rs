@@ -107,7 +107,7 @@ async fn no_peer_can_act_for_another_member_on_any_route() {
             TestRequest::post("/v1/register", &registration("m10", 1)),
             TestRequest::post("/v1/reports", &json!({"reports": [report]})),
             TestRequest::post("/v1/uploads", &upload),
-            TestRequest::get("/v1/assignments?member=m10"),
+            TestRequest::post("/v1/assignments?member=m10", &json!(null)),
         ];
         for call in calls.into_iter().chain((role != Role::Replica).then(|| heartbeat("m10", 0))) {
             let path = call.0.uri().clone();
@@ -151,7 +151,7 @@ async fn partitioned_replica_redirects_agents() {
     heartbeat("m1", 0).send(&routes).await.assert_contains(503, "try another replica");
     assert_eq!(TestRequest::post("/v1/register", &registration("m1", 1)).send(&routes).await.status, 503);
     assert_eq!(
-        TestRequest::get("/v1/assignments").send(&routes).await.status,
+        TestRequest::post("/v1/assignments", &json!(null)).send(&routes).await.status,
         503,
         "an empty list would withdraw everything"
     );
@@ -208,7 +208,7 @@ async fn rule_53_only_the_bound_cluster_is_served_or_believed() {
             );
         }
     }
-    assert_eq!(TestRequest::get("/v1/assignments").send(&routes).await.status, 412);
+    assert_eq!(TestRequest::post("/v1/assignments", &json!(null)).send(&routes).await.status, 412);
     // The original keeps working, and does not hide the copy of its certificate.
     for (id, status, seen) in [("", 412, ""), ("x", 200, "x"), ("y", 412, "y"), ("x", 200, "y")] {
         assert_eq!(replica.post_as("m1", "/v1/bind", &json!({"member": "m1", "clusterID": id})).await, status, "{id}");

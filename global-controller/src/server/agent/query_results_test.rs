@@ -14,17 +14,20 @@ use crate::testing::requests::TestRequest;
 /// Returns the next member query on an assignment stream.
 async fn next_query(lines: &mut axum::body::BodyDataStream) -> MemberQuery {
     loop {
-        let line = with_timeout(lines.next()).await.unwrap().unwrap();
-        if let AssignmentEvent::Query(query) = serde_json::from_slice(&line).unwrap() {
-            return query;
+        let chunk = with_timeout(lines.next()).await.unwrap().unwrap();
+        for event in serde_json::Deserializer::from_slice(&chunk).into_iter() {
+            if let AssignmentEvent::Query(query) = event.unwrap() {
+                return query;
+            }
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_is_queried_over_its_stream_and_can_only_respond_for_itself() {
-    let replica = TestReplica::unsynced().await;
-    let response = replica.routes(Role::Member, "m1").oneshot(TestRequest::get("/v1/assignments").0).await.unwrap();
+    let replica = TestReplica::mirrored().await;
+    let response =
+        replica.routes(Role::Member, "m1").oneshot(TestRequest::post("/v1/assignments", &json!(null)).0).await.unwrap();
     assert_eq!(response.status(), 200);
     let mut lines = response.into_body().into_data_stream();
 

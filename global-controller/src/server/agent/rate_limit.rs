@@ -1,16 +1,13 @@
 //! Per-member rate limits on store writes, so that one member cannot monopolize the store or the controller.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Number of entries at which idle members are evicted.
-const EVICTION_THRESHOLD: usize = 20_000;
-
 /// The kind of a rate-limited write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum WriteKind {
     /// The member registered with changed agent info.
     Register,
@@ -39,7 +36,7 @@ impl WriteKind {
 
 /// Independent write rate limits for all members.
 #[derive(Debug, Default)]
-pub(crate) struct WriteBudgets(Mutex<BTreeMap<(String, WriteKind), Instant>>);
+pub(crate) struct WriteBudgets(Mutex<HashMap<(String, WriteKind), Instant>>);
 
 impl WriteBudgets {
     /// Takes one write from a member's budget. The error is the time until the next write is allowed.
@@ -47,8 +44,11 @@ impl WriteBudgets {
         let (interval, burst) = kind.rate();
         // Each entry holds the time at which the budget is fully refilled.
         let mut refill_times = self.0.lock();
-        if refill_times.len() >= EVICTION_THRESHOLD {
+        if refill_times.len() == refill_times.capacity() {
             refill_times.retain(|_, refilled_at| *refilled_at > now);
+            // Room for as many again keeps the total cost of evictions linear.
+            let remaining = refill_times.len();
+            refill_times.reserve(remaining);
         }
         let refilled_at = refill_times.entry((member.to_owned(), kind)).or_insert(now);
         let next_refilled_at = (*refilled_at).max(now) + interval;

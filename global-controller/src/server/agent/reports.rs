@@ -4,17 +4,19 @@
 //! then by sequence number.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crds::{MAX_NAME_BYTES, OnBehalfOf, Report, RolloutAssignmentSpec, RolloutAssignmentStatus, is_dns_label};
-use store::{Precondition, Store, TxnOutcome};
+use crds::{Fence, MAX_NAME_BYTES, OnBehalfOf, Report, RolloutAssignmentSpec, RolloutAssignmentStatus, is_dns_label};
+use store::{Precondition, Store};
 use tracing::Instrument as _;
 
+use super::batch_writer::{BatchWriter, Write};
 use super::ingest::IngestState;
 use super::store_rewind;
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::fault;
 use crate::common::keys;
-use crate::common::records::{decode, put, unchanged};
+use crate::common::records::{decode, unchanged};
 use crate::server::agent::rate_limit::WriteKind;
 use crate::server::error::ApiError;
 
@@ -42,18 +44,23 @@ const MAX_IMAGES_BYTES: usize = 8 * 1024;
 const MAX_IMAGE_BYTES: usize = 512;
 
 /// Writes the reports. Returns once each is committed or known to be obsolete.
-pub(crate) async fn store_reports(ingest: &IngestState, reports: Vec<Report>) -> Result<(), ApiError> {
+pub(super) async fn store_reports(
+    ingest: &IngestState,
+    writer: &Arc<BatchWriter>,
+    reports: Vec<Report>,
+) -> Result<(), ApiError> {
     if reports.len() > MAX_REPORTS {
         return Err(ApiError::Invalid(format!("too many reports: {} (at most {MAX_REPORTS})", reports.len())));
     }
     let writes = reports.into_iter().map(|report| {
         let span = telemetry::span("report", &report.rollout_uid, report.run);
-        store_report(ingest, report).instrument(span)
+        store_report(ingest, writer, report).instrument(span)
     });
-    futures::future::try_join_all(writes).await.map(drop)
+    // An error must not cancel the other writes, which have already been charged to the rate limit.
+    futures::future::join_all(writes).await.into_iter().collect()
 }
 
-async fn store_report(ingest: &IngestState, report: Report) -> Result<(), ApiError> {
+async fn store_report(ingest: &IngestState, writer: &Arc<BatchWriter>, report: Report) -> Result<(), ApiError> {
     let IngestState { hub, mirror, store, metrics, .. } = ingest;
     let sender = report.member.clone();
     check_on_behalf_of(hub, &sender, report.on_behalf_of.as_ref())?;
@@ -71,14 +78,14 @@ async fn store_report(ingest: &IngestState, report: Report) -> Result<(), ApiErr
         };
         // Drop a report whose fence the store never issued. This is checked after the assignment lookup, because such a
         // fence is evidence of a store rewind only if the member has an assignment.
-        if attempt == 0 && has_unissued_fence(ingest, &sender, &report).await? {
+        if attempt == 0 && Box::pin(has_unissued_fence(ingest, &sender, &report)).await? {
             return Ok(());
         }
         let key = keys::report(&report.member, &report.rollout);
         // The store mirror is almost always current, so the first attempt uses it. After a conflict, read from the
         // store.
         let previous = if attempt == 0 { mirrored_report(mirror, &report) } else { stored_report(store, &key).await? };
-        if previous.as_ref().is_some_and(|(old, _)| is_obsolete(old, &report)) {
+        if previous.is_some_and(|(old, _)| old >= version(&report.status)) {
             return Ok(());
         }
         if attempt == 0 {
@@ -88,10 +95,10 @@ async fn store_report(ingest: &IngestState, report: Report) -> Result<(), ApiErr
         // Require the assignment to still exist. Otherwise the report would be orphaned forever.
         let assignment_key = keys::assignment(&report.member, &report.rollout);
         let preconditions =
-            vec![report_unchanged, Precondition::AtRevision { key: assignment_key, revision: assigned_revision }];
-        let operation = put(key, &report)?;
+            [report_unchanged, Precondition::AtRevision { key: assignment_key, revision: assigned_revision }];
+        let value = serde_json::to_vec(&report)?.into();
         fault::crash_point(fault::Stage::Observe);
-        if let TxnOutcome::Committed { .. } = store.txn(None, preconditions, vec![operation]).await? {
+        if writer.write(Write { key, value, preconditions }).await? {
             metrics.reports.inc();
             return Ok(());
         }
@@ -187,7 +194,8 @@ async fn assignment_revision(
         return Ok(mirrored_revision);
     }
     let key = keys::assignment(&report.member, &report.rollout);
-    let stored = store.get(&key).await?;
+    // Store reads are rare, and boxed so that they do not enlarge the future of every report.
+    let stored = Box::pin(store.get(&key)).await?;
     Ok(stored.and_then(|stored| {
         let spec = decode::<RolloutAssignmentSpec>(&key, &stored.value)?;
         matches_assignment(report, &spec).then_some(stored.revision)
@@ -200,31 +208,29 @@ fn matches_assignment(report: &Report, assignment: &RolloutAssignmentSpec) -> bo
     assignment.rollout.uid == report.rollout_uid && assignment.on_behalf_of == report.on_behalf_of
 }
 
-fn mirrored_report(mirror: &SharedMirror, report: &Report) -> Option<(Report, u64)> {
+fn mirrored_report(mirror: &SharedMirror, report: &Report) -> Option<(Version, u64)> {
     let mirror = mirror.read();
     let stored = mirror.report(&report.member, &report.rollout)?;
-    let old = Report { rollout_uid: stored.rollout_uid.clone(), status: stored.status.clone(), ..report.clone() };
-    Some((old, stored.revision))
+    Some((version(&stored.status), stored.revision))
 }
 
-async fn stored_report(store: &Store, key: &str) -> Result<Option<(Report, u64)>, ApiError> {
-    let stored = store.get(key).await?;
-    Ok(stored.and_then(|stored| Some((decode::<Report>(key, &stored.value)?, stored.revision))))
+async fn stored_report(store: &Store, key: &str) -> Result<Option<(Version, u64)>, ApiError> {
+    let stored = Box::pin(store.get(key)).await?;
+    Ok(stored.and_then(|stored| Some((version(&decode::<Report>(key, &stored.value)?.status), stored.revision))))
 }
 
-/// Returns true if the stored report `old` is at least as new as `new`.
+/// The position of a report among those for the same member and rollout.
 ///
 /// Reports are compared by fence, then by sequence number. The rollout UID does not need to be compared, because a
 /// recreated rollout has higher fences.
-fn is_obsolete(old: &Report, new: &Report) -> bool {
-    let sort_key = |report: &Report| (report.status.fence, report.status.sequence);
-    sort_key(old) >= sort_key(new)
+type Version = (Fence, i64);
+
+fn version(status: &RolloutAssignmentStatus) -> Version {
+    (status.fence, status.sequence)
 }
 
 #[cfg(test)]
 mod tests {
-    use crds::Fence;
-
     use super::*;
 
     fn report(epoch: i64, generation: i64, sequence: i64) -> Report {
@@ -256,6 +262,7 @@ mod tests {
 
     #[test]
     fn late_report_never_overwrites_a_newer_one() {
+        let is_obsolete = |old: &Report, new: &Report| version(&old.status) >= version(&new.status);
         assert!(is_obsolete(&report(1, 5, 9), &report(1, 5, 8)), "earlier status");
         assert!(is_obsolete(&report(1, 5, 9), &report(1, 5, 9)), "duplicate");
         assert!(is_obsolete(&report(1, 5, 1), &report(1, 4, 9)), "report for an earlier assignment");

@@ -16,6 +16,7 @@ use crate::cache::{Liveness, SharedHub, SharedMirror};
 use crate::common::clock;
 use crate::common::records::RevocationCause;
 use crate::context::Context;
+use crate::delivery::stream::Subscriber;
 use crate::server::error::ApiError;
 
 /// Checks that `peer` may act for `member`. Names must match exactly, so "cluster1" cannot act for "cluster10".
@@ -142,10 +143,33 @@ impl MemberAuth {
         let members: BTreeSet<&str> = names.into_iter().collect();
         members.iter().try_for_each(|member| self.authorize(peer, member))?;
         for member in members {
-            self.liveness.record_local_heartbeat(member);
-            self.member_queries.mark_local(member);
+            self.mark_seen(member);
         }
         Ok(())
+    }
+
+    fn mark_seen(&self, member: &str) {
+        self.liveness.record_local_heartbeat(member);
+        self.member_queries.mark_local(member);
+    }
+}
+
+/// The agent that opened an assignment stream.
+pub(crate) struct StreamPeer {
+    pub auth: MemberAuth,
+    pub peer: Peer,
+}
+
+impl Subscriber for StreamPeer {
+    fn authorize(&self, member: &str) -> Result<(), String> {
+        let Self { auth, peer } = self;
+        check_certificate(&auth.hub_cache, &auth.mirror, peer)
+            .and_then(|()| auth.authorize(peer, member))
+            .map_err(|rejection| rejection.to_string())
+    }
+
+    fn record_heartbeat(&self, member: &str) {
+        self.auth.mark_seen(member);
     }
 }
 
