@@ -81,7 +81,7 @@ impl Drop for LinkGuard<'_> {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn only_an_acknowledged_heartbeat_counts() {
         let link = StreamLink::default();
         assert!(!link.send_heartbeat().await, "no stream");
@@ -93,13 +93,13 @@ mod tests {
         assert!(futures::join!(link.send_heartbeat(), async { guard.record_ack() }).0);
     }
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn confirmation_expires_and_ends_with_the_stream() {
         let link = StreamLink::default();
         let (guard, _body) = link.attach();
         guard.record_confirmation();
         assert!(link.is_confirmed());
-        tokio::time::advance(CONFIRMATION_TTL).await;
+        link.0.lock().as_mut().unwrap().confirmed_at = Instant::now().checked_sub(CONFIRMATION_TTL);
         assert!(!link.is_confirmed());
         guard.record_confirmation();
         drop(guard);

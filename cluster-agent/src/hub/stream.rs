@@ -184,7 +184,7 @@ impl AssignmentStream {
                 Work::Synced if !self.acceptor.is_synced().await? => return Err(Error::Resync),
                 Work::Synced => {}
                 Work::Upload => {
-                    upload::upload_assignments(&self.member, &self.hub, &self.acceptor, &self.problems).await
+                    upload::upload_assignments(&self.member, &self.hub, &self.acceptor, &self.problems).await;
                 }
             }
         }

@@ -169,10 +169,6 @@ pub(crate) fn member(uid: &str, member: &str) -> String {
     format!("rollouts/{uid}/members/{member}")
 }
 
-pub(crate) fn assignments_of(member: &str) -> String {
-    format!("{ASSIGNMENTS}{member}/")
-}
-
 pub(crate) fn assignment(member: &str, rollout: &str) -> String {
     format!("{ASSIGNMENTS}{member}/{rollout}")
 }
@@ -297,11 +293,6 @@ mod tests {
             assert_eq!(Key::parse(&text), Some(key), "{text}");
         }
         assert_eq!(Key::parse("of/a/newer/release"), None);
-    }
-
-    #[test]
-    fn member_prefixes_do_not_overlap() {
-        assert!(!assignment("cluster10", "r").starts_with(&assignments_of("cluster1")));
     }
 
     #[test]
