@@ -1,8 +1,9 @@
 //! The agent protocol of a fake. Requests, intervals and retries match those of `cluster-agent/src/hub`.
 
+use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,9 +12,9 @@ use crds::{
     RegisterRequest, Reports, short_sha256,
 };
 use parking_lot::Mutex;
-use reqwest::{Client, Method, RequestBuilder, Response};
+use reqwest::{Body, Client, RequestBuilder, Response};
 use serde::Serialize;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{MissedTickBehavior, sleep, timeout, timeout_at};
 
 use super::behavior::{Behavior, Behaviors};
@@ -21,10 +22,12 @@ use super::cluster::FakeCluster;
 use crate::pki::{CertificateAuthority, MEMBER_ORGANIZATION};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_INTERVAL: Duration = Duration::from_millis(10_250);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_millis(5_500);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 const MAX_BATCH: usize = 256;
@@ -39,6 +42,11 @@ pub(super) struct FakeAgent {
     /// Index of the replica that is tried first, modulo their number.
     replica: AtomicUsize,
     binding: Mutex<String>,
+    /// Feeds the request body of the open stream.
+    heartbeats: Mutex<Option<mpsc::WeakSender<()>>>,
+    acknowledged: Notify,
+    /// Whether the hub has confirmed the binding since the last check.
+    is_confirmed: AtomicBool,
     connected: Notify,
     changed: Notify,
 }
@@ -51,7 +59,7 @@ impl FakeAgent {
         replica: usize,
         behaviors: watch::Receiver<Behaviors>,
     ) -> Result<Self> {
-        let builder = Client::builder().http2_keep_alive_interval(KEEP_ALIVE).http2_keep_alive_timeout(KEEP_ALIVE);
+        let builder = Client::builder().http2_keep_alive_interval(PING_INTERVAL).http2_keep_alive_timeout(PING_TIMEOUT);
         Ok(Self {
             client: ca.client_from(builder, &ca.issue(MEMBER_ORGANIZATION, &cluster.member)?)?,
             member: cluster.member.clone(),
@@ -60,6 +68,9 @@ impl FakeAgent {
             urls,
             replica: AtomicUsize::new(replica),
             binding: Mutex::default(),
+            heartbeats: Mutex::default(),
+            acknowledged: Notify::new(),
+            is_confirmed: AtomicBool::new(false),
             connected: Notify::new(),
             changed: Notify::new(),
         })
@@ -101,8 +112,10 @@ impl FakeAgent {
     async fn keep_bound(&self) {
         loop {
             sleep(BIND_INTERVAL).await;
-            // Without an answer, an agent keeps its binding.
-            let _ = self.bind().await;
+            if !self.is_confirmed.swap(false, Ordering::Relaxed) {
+                // Without an answer, an agent keeps its binding.
+                let _ = self.bind().await;
+            }
         }
     }
 
@@ -116,7 +129,13 @@ impl FakeAgent {
     }
 
     async fn read_stream(&self, replica: usize, backoff: &mut Backoff) -> Result<()> {
-        let request = self.request(Method::GET, replica, "/v1/assignments").query(&[("member", &self.member)]);
+        let (heartbeats, mut receiver) = mpsc::channel(1);
+        *self.heartbeats.lock() = Some(heartbeats.downgrade());
+        let body = futures::stream::poll_fn(move |context| {
+            receiver.poll_recv(context).map(|heartbeat| heartbeat.map(|()| Ok::<_, Infallible>("\n")))
+        });
+        let request =
+            self.request(replica, "/v1/assignments").body(Body::wrap_stream(body)).query(&[("member", &self.member)]);
         let mut stream = timeout(REQUEST_TIMEOUT, request.send()).await??.error_for_status()?;
         self.replica.store(replica, Ordering::Relaxed);
         let ledger = Arc::clone(&self.cluster.lock().ledger);
@@ -144,6 +163,8 @@ impl FakeAgent {
                             self.post("/v1/uploads", &upload).await?;
                         }
                     }
+                    AssignmentEvent::Ack => self.acknowledged.notify_waiters(),
+                    AssignmentEvent::Confirmed => self.is_confirmed.store(true, Ordering::Relaxed),
                     AssignmentEvent::Synced | AssignmentEvent::Query(_) => {}
                 }
             }
@@ -178,6 +199,13 @@ impl FakeAgent {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+            let acknowledged = self.acknowledged.notified();
+            let stream = self.heartbeats.lock().as_ref().and_then(mpsc::WeakSender::upgrade);
+            if stream.is_some_and(|stream| stream.try_send(()).is_ok())
+                && timeout(ACK_TIMEOUT, acknowledged).await.is_ok()
+            {
+                continue;
+            }
             // Lost heartbeats make the member unreachable, as with a real agent.
             let _ = self.post("/v1/heartbeats", &body).await;
         }
@@ -215,7 +243,7 @@ impl FakeAgent {
     async fn post(&self, path: &str, body: &(impl Serialize + Sync)) -> reqwest::Result<Response> {
         let (first, mut offset) = (self.replica.load(Ordering::Relaxed), 0);
         loop {
-            let request = self.request(Method::POST, first + offset, path).timeout(REQUEST_TIMEOUT).json(body);
+            let request = self.request(first + offset, path).timeout(REQUEST_TIMEOUT).json(body);
             match request.send().await.and_then(Response::error_for_status) {
                 Err(error) if !is_rejection(&error) && offset + 1 < self.urls.len() => offset += 1,
                 result => return result,
@@ -223,9 +251,9 @@ impl FakeAgent {
         }
     }
 
-    fn request(&self, method: Method, replica: usize, path: &str) -> RequestBuilder {
+    fn request(&self, replica: usize, path: &str) -> RequestBuilder {
         let url = format!("{}{path}", self.urls[replica % self.urls.len()]);
-        self.client.request(method, url).header(BINDING_HEADER, self.binding.lock().as_str())
+        self.client.post(url).header(BINDING_HEADER, self.binding.lock().as_str())
     }
 }
 
