@@ -191,6 +191,11 @@ impl Mirror {
         self.assignments.of_member(member).iter().map(|row| (&row.rollout.name, row.value()))
     }
 
+/// Returns a member's assignments whose fence generation is higher than `generation`.
+pub fn assignments_since(&self, member: &str, generation: i64) -> impl Iterator<Item = &RolloutAssignmentSpec> {
+let after = u64::try_from(generation).unwrap_or(0);
+self.assignments.of_member(member).iter().filter(move |row| row.revision > after).map(Row::value) }
+
     /// Returns the assignments for objects on the hub.
     pub fn hub_assignments(&self) -> impl Iterator<Item = &RolloutAssignmentSpec> {
         self.hub_assignments.iter().filter_map(|(member, rollout)| self.assignment(member, rollout))

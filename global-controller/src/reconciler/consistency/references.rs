@@ -346,7 +346,7 @@ impl StoreIndex {
 
 impl AssignmentFacts {
     fn of(spec: RolloutAssignmentSpec) -> Self {
-        let target = spec.workload.as_ref().map(Target::of_assigned);
+        let target = spec.workload.as_deref().map(Target::of_assigned);
         let RolloutAssignmentSpec { member, rollout, intent, fence, .. } = spec;
         Self { uid: rollout.uid, names: (member, rollout.name), intent, target, epoch: fence.epoch }
     }
