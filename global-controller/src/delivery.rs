@@ -11,7 +11,7 @@ pub(crate) mod webhook;
 
 use std::sync::Arc;
 
-use crds::RolloutAssignment;
+use crds::RolloutAssignmentSpec;
 use store::{EmbeddedStore, Store};
 
 use crate::cache::mirror::Mirror;
@@ -34,9 +34,9 @@ fn min_epoch(store: &Store, stored_epoch: Option<i64>) -> i64 {
 }
 
 /// Returns whether the assignment was made for the cluster that its recipient is bound to now (rule 53).
-fn has_current_binding(mirror: &Mirror, recipient: &str, assignment: &RolloutAssignment) -> bool {
+fn has_current_binding(mirror: &Mirror, recipient: &str, assignment: &RolloutAssignmentSpec) -> bool {
     let record = mirror.bindings.record(recipient);
-    record.is_none_or(|record| record.binding.serial == assignment.spec.binding.serial && record.duplicate_of.is_none())
+    record.is_none_or(|record| record.binding.serial == assignment.binding.serial && record.duplicate_of.is_none())
 }
 
 /// Encodes a message as JSON, which cannot fail for plain data.

@@ -358,7 +358,8 @@ mod tests {
             spec.workload = None;
             let objects = objects.iter().map(|name| crds::Manifest(serde_json::json!({"kind": name}))).collect();
             let hash = hash.to_owned();
-            spec.manifests = Some(crds::AssignedManifests { hash, objects, ..crds::AssignedManifests::default() });
+            spec.manifests =
+                Some(crds::AssignedManifests { hash, objects, ..crds::AssignedManifests::default() }.into());
             spec
         };
         let current = accepted(&spec_with(5, "a", &["X"]), None);

@@ -81,8 +81,10 @@ mod tests {
         assignment.metadata.uid = Some("u".to_owned());
         let objects = vec![crds::Manifest(serde_json::json!({"kind": "ConfigMap"}))];
         let (hash, overrides) = ("aaaa".to_owned(), vec![2]);
-        assignment.spec.manifests =
-            Some(AssignedManifests { hash, overrides, force_conflicts: true, objects, ..AssignedManifests::default() });
+        assignment.spec.manifests = Some(
+            AssignedManifests { hash, overrides, force_conflicts: true, objects, ..AssignedManifests::default() }
+                .into(),
+        );
         let stripped = strip_for_upload(assignment.clone());
         assert_eq!((stripped.metadata.name.as_deref(), stripped.metadata.uid), (Some("checkout"), None));
         assignment.spec.manifests.iter_mut().for_each(|manifests| manifests.objects.clear());

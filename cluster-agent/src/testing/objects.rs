@@ -88,10 +88,10 @@ pub(crate) fn manifest_assignment(objects: &[Value]) -> RolloutAssignment {
     assignment.spec.workload = None;
     let objects = objects.iter().cloned().map(Manifest).collect();
     assignment.spec.manifests =
-        Some(AssignedManifests { hash: "desired".to_owned(), objects, ..AssignedManifests::default() });
+        Some(AssignedManifests { hash: "desired".to_owned(), objects, ..AssignedManifests::default() }.into());
     assignment.spec.previous = Some(PreviousState {
         uid: String::new(),
-        images: std::collections::BTreeMap::new(),
+        images: std::collections::BTreeMap::new().into(),
         healthy: true,
         snapshot: Some("before".to_owned()),
         matched_revision: None,

@@ -5,7 +5,7 @@
 
 #![allow(clippy::expect_used)]
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -54,6 +54,7 @@ impl Fleet {
             problem: None,
         };
         let inputs = Inputs {
+            batch_size: rollout_core::MIN_BATCH_SIZE,
             now: 1_767_225_600_000,
             desired: DesiredState::Present { rollout: Arc::new(validate(&object).expect("the rollout is valid")) },
             members: (0..members).map(|number| (format!("m{number:05}"), facts.clone())).collect(),
@@ -105,14 +106,18 @@ impl Fleet {
     }
 
     fn send_report(&mut self, member: String) {
-        let spec = &self.inputs.assignments[&member].spec;
+        let spec = &self.inputs.assignments[&member];
         let (images, outcome) = match spec.intent {
             Intent::Observe => ([("app".into(), "v1".into())].into(), ReportOutcome::Observed),
             Intent::Apply if self.pending.is_empty() => (spec.images().clone(), ReportOutcome::Reverted),
             _ => (spec.images().clone(), ReportOutcome::Healthy),
         };
-        let workload =
-            Some(WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() });
+        let workload = Some(WorkloadObservation {
+            images: images.into(),
+            healthy: true,
+            desired: 2,
+            ..WorkloadObservation::default()
+        });
         let status =
             RolloutAssignmentStatus { fence: spec.fence, outcome, workload, ..RolloutAssignmentStatus::default() };
         self.inputs.reports.insert(member, status);

@@ -66,8 +66,7 @@ use crate::model::campaign::CampaignKind;
 use crate::planning::impact::{Impact, member_impact};
 use crate::recovery::is_store_behind;
 use crate::{
-    Command, Decision, DesiredState, Inputs, MemberPhase, MemberSelection, Rollout, RolloutState,
-    select_members,
+    Command, Decision, DesiredState, Inputs, MemberPhase, MemberSelection, Rollout, RolloutState, select_members,
 };
 use draft::{Carryover, Draft};
 

@@ -13,7 +13,6 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
-use kube::api::ObjectMeta;
 use rollout_core::{Map, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, Sample, SampleKey, Samples};
 use serde::de::DeserializeOwned;
 use store::KeyChange;
@@ -191,10 +190,11 @@ impl Mirror {
         self.assignments.of_member(member).iter().map(|row| (&row.rollout.name, row.value()))
     }
 
-/// Returns a member's assignments whose fence generation is higher than `generation`.
-pub fn assignments_since(&self, member: &str, generation: i64) -> impl Iterator<Item = &RolloutAssignmentSpec> {
-let after = u64::try_from(generation).unwrap_or(0);
-self.assignments.of_member(member).iter().filter(move |row| row.revision > after).map(Row::value) }
+    /// Returns a member's assignments whose fence generation is higher than `generation`.
+    pub fn assignments_since(&self, member: &str, generation: i64) -> impl Iterator<Item = &RolloutAssignmentSpec> {
+        let after = u64::try_from(generation).unwrap_or(0);
+        self.assignments.of_member(member).iter().filter(move |row| row.revision > after).map(Row::value)
+    }
 
     /// Returns the assignments for objects on the hub.
     pub fn hub_assignments(&self) -> impl Iterator<Item = &RolloutAssignmentSpec> {
@@ -469,9 +469,8 @@ fn decode_value<T: DeserializeOwned>(key: &str, value: Option<&[u8]>) -> Option<
 }
 
 /// Wraps a spec in the `RolloutAssignment` object that members store.
-pub(crate) fn build_assignment(name: &str, spec: RolloutAssignmentSpec) -> RolloutAssignment {
-    let metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };
-    RolloutAssignment { metadata, spec, status: None }
+pub(crate) fn build_assignment(spec: &RolloutAssignmentSpec) -> RolloutAssignment {
+    RolloutAssignment::new(&spec.rollout.name, spec.clone())
 }
 
 fn rollout_changed(uid: &str) -> Vec<Notification> {

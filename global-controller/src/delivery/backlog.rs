@@ -6,6 +6,7 @@ use crds::{Fence, Intent, RolloutAssignment};
 
 use super::{has_current_binding, manifests};
 use crate::cache::mirror::Mirror;
+use crate::cache::mirror::build_assignment;
 
 /// Maximum number of assignments per write. Without manifests they fit in one TLS record.
 const MAX_BATCH: usize = 16;
@@ -36,9 +37,9 @@ impl Backlog {
     pub fn refill(&mut self, mirror: &Mirror, member: &str, hub_member: &str, epoch: i64) {
         // Generations can restart in a new epoch.
         let after = self.cursor.max(Fence { epoch, generation: 0 });
-        let own = mirror.assignments_since(member, after.generation).filter(|own| own.spec.on_behalf_of.is_none());
+        let own = mirror.assignments_since(member, after.generation).filter(|own| own.on_behalf_of.is_none());
         let on_hub = (member == hub_member).then(|| mirror.hub_assignments()).into_iter().flatten();
-        for spec in own.chain(on_hub).map(|assignment| &assignment.spec).filter(|spec| spec.fence > after) {
+        for spec in own.chain(on_hub).filter(|spec| spec.fence > after) {
             self.cursor = self.cursor.max(spec.fence);
             let queue = if spec.intent == Intent::Rollback { &mut self.rollbacks } else { &mut self.others };
             let on_behalf_of = spec.on_behalf_of.as_ref().map(|delegation| delegation.member.clone());
@@ -60,11 +61,11 @@ impl Backlog {
             {
                 let stored = mirror.assignment(unsent.on_behalf_of.as_deref().unwrap_or(member), &unsent.rollout);
                 // A newer assignment has its own entry.
-                let Some(assignment) = stored.filter(|stored| stored.spec.fence == unsent.fence) else { continue };
+                let Some(assignment) = stored.filter(|stored| stored.fence == unsent.fence) else { continue };
                 if !has_current_binding(mirror, member, assignment) {
                     self.withheld.push(unsent);
                 } else if manifests::is_supported_by_agent(mirror, member, assignment) {
-                    batch.push(assignment.clone().to_hub(member));
+                    batch.push(build_assignment(assignment).to_hub(member));
                 } else {
                     tracing::warn!(
                         rollout = unsent.rollout,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crds::{FullPayload, Intent, Revision, RolloutAssignment, RolloutAssignmentSpec};
+use crds::{FullPayload, Intent, Revision, RolloutAssignmentSpec};
 use parking_lot::Mutex;
 use rollout_core::manifests::render;
 use store::{ReadError, Store};
@@ -146,10 +146,10 @@ impl PayloadCache {
 
 /// Returns true if the member's agent supports the assignment. An agent that predates manifests would fail to parse it
 /// and drop its stream, which also carries the assignments of all other rollouts (rule 49).
-pub(crate) fn is_supported_by_agent(mirror: &Mirror, member: &str, assignment: &RolloutAssignment) -> bool {
+pub(crate) fn is_supported_by_agent(mirror: &Mirror, member: &str, assignment: &RolloutAssignmentSpec) -> bool {
     let info = mirror.member(member).and_then(|member| member.info.as_ref());
     // Manifests are only assigned after the agent has registered.
-    assignment.spec.manifests.is_none() || info.is_none_or(|info| info.api_level >= assignment.spec.api_level())
+    assignment.manifests.is_none() || info.is_none_or(|info| info.api_level >= assignment.api_level())
 }
 
 #[cfg(test)]

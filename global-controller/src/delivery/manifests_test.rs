@@ -38,9 +38,9 @@ async fn sent_manifests(replica: &TestReplica, intent: &str, overrides: &[i32]) 
         "fence": {"epoch": 7, "generation": 1}, "deadlineSeconds": 600,
         "manifests": {"hash": "7a", "overrides": overrides},
     });
-    let assignment = crate::cache::mirror::build_assignment("checkout", serde_json::from_value(spec).unwrap());
+    let assignment = crds::RolloutAssignment::new("checkout", serde_json::from_value(spec).unwrap());
     let parts = replica.payloads.insert_manifests(&assignment.spec, crate::delivery::encode(&assignment)).await?;
-    let assignment: RolloutAssignment = serde_json::from_slice(&parts.concat()).unwrap();
+    let assignment: crds::RolloutAssignment = serde_json::from_slice(&parts.concat()).unwrap();
     Ok(assignment.spec.manifests.unwrap().objects)
 }
 

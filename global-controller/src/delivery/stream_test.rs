@@ -48,7 +48,7 @@ async fn open(replica: &TestReplica, member: &str) -> Lines {
 async fn next_event(lines: &mut Lines) -> Option<String> {
     let line = with_timeout(lines.next()).await?;
     Some(match serde_json::from_slice(&line).unwrap() {
-        AssignmentEvent::Assign(assignment) => assignment.spec.rollout.name,
+        AssignmentEvent::Assign(assignment) => assignment.spec.rollout.name.clone(),
         other => format!("{other:?}"),
     })
 }

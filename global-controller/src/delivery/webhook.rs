@@ -14,6 +14,7 @@ use super::manifests::{self, PayloadCache};
 use super::{AssignmentSource, min_epoch};
 use crate::cache::bus::{DirtySet, Subscription};
 use crate::cache::enrollment::{MemberOnHub, certificates_valid_from, current_record};
+use crate::cache::mirror::build_assignment;
 use crate::common::backoff::Backoff;
 use crate::common::clock::now_millis;
 use crate::common::fault;
@@ -160,7 +161,7 @@ impl Pusher {
         let hub = self.source.hub.read();
         let mirror = self.source.mirror.read();
         let epoch = min_epoch(&self.source.store, mirror.epoch);
-        let assignment = mirror.assignment(member, rollout).filter(|entry| entry.spec.fence.epoch >= epoch)?;
+        let assignment = mirror.assignment(member, rollout).filter(|entry| entry.fence.epoch >= epoch)?;
         let recipient = self.source.hub.recipient(member, assignment);
         let object = hub.member(recipient)?;
         let endpoint = object.spec.connection.endpoint.clone()?;
@@ -173,10 +174,9 @@ impl Pusher {
         }
         let valid_from = certificates_valid_from(record.as_ref(), object);
         let is_supported = manifests::is_supported_by_agent(&mirror, recipient, assignment);
-        let has_reported =
-            mirror.report(member, rollout).is_some_and(|entry| entry.status.fence >= assignment.spec.fence);
+        let has_reported = mirror.report(member, rollout).is_some_and(|entry| entry.value().fence >= assignment.fence);
         let url = format!("{}/reconcile", endpoint.trim_end_matches('/'));
-        let assignment_to_send = || assignment.clone().to_hub(&self.source.hub.hub_member_name);
+        let assignment_to_send = || build_assignment(assignment).to_hub(&self.source.hub.hub_member_name);
         (is_supported && !has_reported && super::has_current_binding(&mirror, recipient, assignment))
             .then(|| (recipient.to_owned(), valid_from, url, assignment_to_send()))
     }
@@ -206,7 +206,7 @@ impl Pusher {
         pending.in_flight = false;
         match outcome {
             PostOutcome::Delivered => {
-                let current = self.source.mirror.read().assignment(member, rollout).map(|entry| entry.spec.fence);
+                let current = self.source.mirror.read().assignment(member, rollout).map(|entry| entry.fence);
                 if current.is_none_or(|current| current == fence) {
                     self.pending.remove(key);
                 } else {
@@ -214,7 +214,7 @@ impl Pusher {
                 }
             }
             PostOutcome::Failed(reason) => {
-                let run = self.source.mirror.read().assignment(member, rollout).map(|entry| entry.spec.rollout.clone());
+                let run = self.source.mirror.read().assignment(member, rollout).map(|entry| entry.rollout.clone());
                 let span = run.map_or_else(tracing::Span::none, |run| telemetry::log_span(&run.uid, run.run));
                 span.in_scope(|| {
                     tracing::warn!(member, rollout, %fence, reason, "failed to post assignment to agent webhook");

@@ -51,7 +51,7 @@ impl TestPusher {
         replica.caches.hub.update(|hub| hub.put(MemberCluster::new("m1", serde_json::from_value(spec).unwrap())));
         let clients: ClientFactory = Arc::new(|_, _| Ok(reqwest::Client::new()));
         let pusher = Pusher::new(replica.assignment_source(), Arc::clone(&replica.metrics), clients);
-        Self { pusher, changes: replica.caches.bus.subscribe(), agent }
+        Self { pusher, changes: replica.caches.bus.subscribe(|_| true), agent }
     }
 
     /// Runs until nothing is pending and returns all generations that the agent has received.
@@ -71,7 +71,7 @@ impl TestPusher {
 async fn assign(replica: &TestReplica, rollout: &str, epoch: i64) -> i64 {
     let spec = set(assignment_spec("m1", rollout, rollout), "fence.epoch", epoch);
     replica.write(vec![put(keys::assignment("m1", rollout), &spec).unwrap()]).await;
-    replica.caches.mirror.read().assignment("m1", rollout).unwrap().spec.fence.generation
+    replica.caches.mirror.read().assignment("m1", rollout).unwrap().fence.generation
 }
 
 #[tokio::test(flavor = "multi_thread")]

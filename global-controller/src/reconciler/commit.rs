@@ -305,8 +305,7 @@ impl Commit<'_> {
     /// same name has taken over.
     fn delete_member_ops(&self, member: &str, rollout: &str) -> Vec<Op> {
         let mirror = self.mirror.read();
-        let is_owned =
-            mirror.assignment(member, rollout).is_some_and(|assignment| assignment.rollout.uid == self.uid);
+        let is_owned = mirror.assignment(member, rollout).is_some_and(|assignment| assignment.rollout.uid == self.uid);
         // Also delete the report, even if it belongs to an earlier rollout of the same name. Nothing else would delete
         // it.
         let keys = [keys::assignment(member, rollout), keys::report(member, rollout)];

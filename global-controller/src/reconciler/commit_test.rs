@@ -84,7 +84,7 @@ async fn claim_conflict_aborts_whole_decision() {
 async fn member_removal_skips_keys_of_recreated_rollout() {
     let replica = leader_replica(&json!({})).await;
     reconcile_until_idle(&replica).await;
-    let mut other = replica.caches.mirror.read().assignments_by_rollout("u")["m1"].spec.clone();
+    let mut other = replica.caches.mirror.read().assignments_by_rollout("u")["m1"].clone();
     "recreated".clone_into(&mut other.rollout.uid);
     replica.put(keys::assignment("m2", "checkout"), &other).await;
     let mut commands = Vec::new();

@@ -76,7 +76,7 @@ async fn no_decision_before_finalizer_is_added() {
     assert_eq!(replica.revision().await, before);
     replica.set_rollouts(vec![checkout(&json!({}))]);
     reconcile_until_idle(&replica).await;
-    assert_eq!(replica.caches.mirror.read().assignments_by_rollout("u")["m1"].spec.fence.epoch, EPOCH);
+    assert_eq!(replica.caches.mirror.read().assignments_by_rollout("u")["m1"].fence.epoch, EPOCH);
     replica.close().await;
 }
 
@@ -241,7 +241,7 @@ async fn rule_43_missing_rollout_holds_the_hub_only_if_the_marker_is_lost() {
     // A rollout with another name for the same workload ends the hold.
     replica.set_rollouts(vec![checkout(&json!({"metadata": {"name": "successor", "uid": "u2"}}))]);
     reconcile_with_hub(&replica, hub_with_marker("map", 6)).await;
-    assert_eq!(replica.caches.mirror.read().assignments_by_rollout("u")["m1"].spec.intent, Intent::Withdraw);
+    assert_eq!(replica.caches.mirror.read().assignments_by_rollout("u")["m1"].intent, Intent::Withdraw);
     assert_eq!(replica.metrics.rollouts_missing.get(), 0);
     replica.close().await;
 }

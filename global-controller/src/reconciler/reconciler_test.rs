@@ -1,8 +1,6 @@
 //! Tests for the driver with a single-replica store, an in-memory hub and simulated agents.
 
-use crds::{
-    ClusterScopeRollout, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentStatus, WorkloadObservation,
-};
+use crds::{ClusterScopeRollout, Intent, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{Run, RunPhase};
 use serde_json::json;
 
@@ -24,14 +22,13 @@ fn rollout(generation: i64, image: &str, members: &[String]) -> ClusterScopeRoll
 
 /// Returns a simulated agent's report. Without a previous report the agent runs `v1`. The bad image never becomes
 /// healthy, and the agent reverts it on its own.
-fn report(assignment: &RolloutAssignment, previous: Option<&RolloutAssignmentStatus>) -> Report {
-    let spec = &assignment.spec;
+fn report(spec: &crds::RolloutAssignmentSpec, previous: Option<&RolloutAssignmentStatus>) -> Report {
     let running = previous.and_then(|previous| Some(previous.workload.as_ref()?.images.clone()));
     let before = running.unwrap_or_else(|| [("app".to_owned(), "v1".to_owned())].into());
     let (images, outcome) = match spec.intent {
         Intent::Observe => (before, ReportOutcome::Observed),
         Intent::Apply if spec.images()["app"] == "bad" => (before, ReportOutcome::Reverted),
-        _ => (spec.images().clone(), ReportOutcome::Healthy),
+        _ => (spec.images().clone().into(), ReportOutcome::Healthy),
     };
     let applied_hash = (spec.intent != Intent::Observe).then(|| spec.content_hash()).flatten();
     let workload = WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() };
@@ -60,7 +57,7 @@ async fn simulate_agents_until(replica: &TestReplica, run: i64, phase: &RunPhase
         }
         assert!(Instant::now() < deadline, "run {run} did not reach {phase:?}: {latest:?}");
         for (member, assignment) in assigned.iter() {
-            if reported.get(member).is_none_or(|previous| previous.fence != assignment.spec.fence) {
+            if reported.get(member).is_none_or(|previous| previous.fence != assignment.fence) {
                 let operation =
                     put(keys::report(member, "checkout"), &report(assignment, reported.get(member))).unwrap();
                 replica.store.txn(None, Vec::new(), vec![operation]).await.unwrap();

@@ -53,7 +53,7 @@ async fn rule_42_run_is_adopted_and_held_before_new_rollout_claims_members() {
     reconcile_until_idle(&lost).await;
     let status = lost.context.caches.summary("u", &lost.context.caches.member_facts()).unwrap().status;
     let mut assignment = lost.context.caches.mirror.read().assignments_by_rollout("u")["m1"].clone();
-    assignment.spec.fence.epoch = EPOCH - 1;
+    assignment.fence.epoch = EPOCH - 1;
     lost.close().await;
 
     let replica = rebuilt_replica().await;

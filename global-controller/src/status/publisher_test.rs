@@ -38,7 +38,7 @@ async fn changes_select_affected_objects_per_lane() {
     replica.set_rollouts(vec![checkout(&json!({}))]);
     replica.caches.hub.update(|hub| hub.put(action("Abort", &json!({}))));
     let claims = replica.caches.hub.read().rollout("checkout").unwrap().targets().into_iter().collect();
-    let publisher = publisher(&replica, &FakeHub::new(StatusCode::OK));
+    let mut publisher = publisher(&replica, &FakeHub::new(StatusCode::OK));
     let member = |name: &str| ObjectKey::Member(name.to_owned());
     let with_action = vec![rollout(), ObjectKey::Action("a1".to_owned())];
     for (dirty, expected) in [

@@ -101,14 +101,13 @@ pub(crate) async fn replica_with_open_gate(
     let mut operations = vec![put(keys::plan("u"), &PlanRecord::of(&state)).unwrap()];
     for name in &members {
         operations.push(put(keys::member("u", name), &state.members[name]).unwrap());
-        operations.push(put(keys::assignment(name, "checkout"), &inputs.assignments[name].spec).unwrap());
+        operations.push(put(keys::assignment(name, "checkout"), &inputs.assignments[name]).unwrap());
     }
     replica.write(operations).await;
     // Reports must carry the fences that the store assigned.
     let assigned = replica.caches.mirror.read().assignments_by_rollout("u");
-    let reports = assigned
-        .iter()
-        .map(|(name, item)| put(keys::report(name, "checkout"), &successful_report(&item.spec)).unwrap());
+    let reports =
+        assigned.iter().map(|(name, item)| put(keys::report(name, "checkout"), &successful_report(item)).unwrap());
     replica.write(reports.collect()).await;
     replica
 }
@@ -125,11 +124,8 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
     for generation in 1..10 {
         let decision = decide(&state, &inputs);
         inputs.apply_commands(&decision.commands, Fence { epoch: 1, generation });
-        inputs.reports = inputs
-            .assignments
-            .iter()
-            .map(|(name, item)| (name.clone(), successful_report(&item.spec).status))
-            .collect();
+        inputs.reports =
+            inputs.assignments.iter().map(|(name, item)| (name.clone(), successful_report(item).status)).collect();
         state = decision.state;
         for request in measurements_due(&state, &inputs).requests.iter().filter(|request| request.is_preflight()) {
             let results = vec![rollout_core::PrometheusResult::Values(vec![0.0]); request.queries.len()];
@@ -146,7 +142,12 @@ fn successful_report(spec: &RolloutAssignmentSpec) -> Report {
         Intent::Observe => ([("app".to_owned(), "v1".to_owned())].into(), ReportOutcome::Observed, None),
         _ => (spec.images().clone(), ReportOutcome::Healthy, spec.content_hash()),
     };
-    let workload = Some(WorkloadObservation { images, healthy: true, desired: 2, ..WorkloadObservation::default() });
+    let workload = Some(WorkloadObservation {
+        images: images.into(),
+        healthy: true,
+        desired: 2,
+        ..WorkloadObservation::default()
+    });
     let status = RolloutAssignmentStatus { fence: spec.fence, outcome, applied_hash, workload, ..Default::default() };
     Report::new(spec, status)
 }

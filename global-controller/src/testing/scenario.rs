@@ -52,6 +52,7 @@ impl Scenario {
         Self {
             state: RolloutState::new("checkout", "u"),
             inputs: Inputs {
+                batch_size: rollout_core::MIN_BATCH_SIZE,
                 now: 1_767_225_600_000,
                 desired: DesiredState::Present { rollout },
                 members: names.into_iter().map(|name| (name, member_info.clone())).collect(),
@@ -89,11 +90,12 @@ impl Scenario {
     /// Makes every member report its assignment as complete.
     pub fn complete_assignments(&mut self) {
         for (name, assignment) in self.inputs.assignments.clone().iter() {
-            let spec = &assignment.spec;
+            let spec = assignment;
             let applies = spec.intent == crds::Intent::Apply;
             let images = if applies { spec.images().clone() } else { [("app".into(), "v1".into())].into() };
             let outcome = if applies { ReportOutcome::Healthy } else { ReportOutcome::Observed };
-            let workload = WorkloadObservation { images, healthy: true, ..WorkloadObservation::default() };
+            let workload =
+                WorkloadObservation { images: images.into(), healthy: true, ..WorkloadObservation::default() };
             let status = RolloutAssignmentStatus {
                 fence: spec.fence,
                 outcome,

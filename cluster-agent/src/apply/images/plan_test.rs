@@ -59,7 +59,7 @@ fn observe_reports_all_containers_and_changes_nothing() {
     assert_eq!(assessment.outcome, ReportOutcome::Observed);
     assert_eq!(
         assessment.workload.unwrap().images,
-        images(&[("app", "shop:v1"), ("init", "init:v1"), ("proxy", "proxy:v1")])
+        images(&[("app", "shop:v1"), ("init", "init:v1"), ("proxy", "proxy:v1")]).into()
     );
     assert_eq!(assessment.applied_hash, None);
 }

@@ -128,7 +128,7 @@ impl Workload {
                 uid: self.uid.clone(),
                 generation: self.generation,
                 observed_generation: self.generation,
-                images: self.content.images.clone(),
+                images: self.content.images.clone().into(),
                 desired: pods,
                 updated,
                 ready: pods,

@@ -80,7 +80,11 @@ impl Ledger {
         let (mut runs, rollout) = (self.runs.lock(), &spec.rollout);
         let known = runs.get(&rollout.name).map(|run| &run.rollout);
         if known.is_none_or(|known| known.uid != rollout.uid || known.run < rollout.run) {
-            let run = ReceivedRun { rollout: rollout.clone(), revision: spec.revision.clone(), at: Instant::now() };
+            let run = ReceivedRun {
+                rollout: rollout.clone().into_inner(),
+                revision: spec.revision.clone(),
+                at: Instant::now(),
+            };
             runs.insert(rollout.name.clone(), run);
         }
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::MapDiff;
 use crate::planning::impact::concerns_member;
 use crate::{
-    Claims, Command, Inputs, Map, MemberClaims, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts,
-    RetainedState, RolloutState, Sample, SampleKey, Samples,
+    Claims, Command, Inputs, Map, MemberClaims, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts, RetainedState,
+    RolloutState, Sample, SampleKey, Samples,
 };
 
 /// The changes to the inputs since the previous decision, excluding those caused by its commit.

@@ -198,7 +198,7 @@ impl Report {
             uid: "w".to_owned(),
             generation: 1,
             observed_generation: 1,
-            images: images(self.image),
+            images: images(self.image).into(),
             desired: 2,
             updated: 2,
             ready: if self.ready { 2 } else { 0 },

@@ -34,6 +34,7 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
     }
     let reports = named().filter_map(|(name, member)| Some((name, member.stored?.status(EPOCH))));
     Inputs {
+        batch_size: rollout_core::MIN_BATCH_SIZE,
         now,
         desired: if state.deleting {
             DesiredState::Deleted { generation: 0 }
@@ -41,7 +42,7 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Millis) -> Inputs {
             DesiredState::Present { rollout: Arc::clone(&fleet.rollouts[state.requested]) }
         },
         members: fleet.names.iter().cloned().zip(members).collect(),
-        assignments: assignments.into_iter().collect(),
+        assignments: assignments.into_iter().map(|(name, assignment)| (name, assignment.spec)).collect(),
         reports: reports.collect(),
         claims: state.committed.claims.clone(),
         actions: action_info(fleet, state).into_iter().collect(),

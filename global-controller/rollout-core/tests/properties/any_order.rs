@@ -606,7 +606,7 @@ impl Scenario {
                 "{member} was updated but not rolled back"
             );
             if spec.intent == Intent::Rollback {
-                let previous = spec.previous.as_ref().map(|previous| &previous.images);
+                let previous = spec.previous.as_ref().map(|previous| &*previous.images);
                 assert_eq!(previous, Some(original), "{member} is rolled back to the wrong state");
             }
         }
@@ -638,7 +638,7 @@ impl Scenario {
             let Some(record) = self.sim.state.members.get(member) else { continue };
             let in_current_run = record.run > self.sim.state.header.settled_run && record.updated == UpdateStatus::Yes;
             if in_current_run && !self.exempt.contains(member) {
-                let previous = record.previous.as_ref().map(|previous| &previous.images);
+                let previous = record.previous.as_ref().map(|previous| &*previous.images);
                 assert_eq!(previous, Some(original), "{member} lost its previous state");
             }
         }

@@ -189,7 +189,7 @@ fn rule_42_member_without_upload_is_listed_and_adopted_later() {
     sim.upload("m1");
     sim.settle();
     let previous = sim.state.members["m1"].previous.clone().unwrap();
-    assert_eq!(previous.images, images("v1"), "the previous state must not be the canary image");
+    assert_eq!(previous.images, images("v1").into(), "the previous state must not be the canary image");
     sim.resolve_hold(ActionKind::Resume);
     sim.run_to_completion();
     assert_eq!(sim.phase(), Phase::Succeeded);

@@ -218,7 +218,7 @@ fn rollout(name: &str, created_at: i64, targets: &[&str]) -> Rollout {
 
 fn held_by(claim: &Claim, member: &str) -> ClaimTable {
     let target = targets(&rollout("any", 0, &["m1"])).remove(0);
-    [(member.to_owned(), BTreeMap::from([(target, claim.clone())]))].into_iter().collect()
+    [(member.to_owned(), [(target, claim.clone())].into())].into_iter().collect()
 }
 
 /// Returns the members that older rollouts are about to claim, each with the name of that rollout.

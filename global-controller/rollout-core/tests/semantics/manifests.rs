@@ -473,7 +473,7 @@ fn rule_09_conflict_over_a_new_object_removes_no_member_from_the_run_in_progress
 
 /// Returns the names of the claimed objects on a member.
 fn claimed(sim: &Simulation, member: &str) -> Vec<String> {
-    let claims = sim.claims.held.get(member).into_iter().flatten();
+    let claims = sim.claims.held.get(member).into_iter().flat_map(|claims| claims.iter());
     claims.map(|(target, _)| target.name.clone()).collect()
 }
 

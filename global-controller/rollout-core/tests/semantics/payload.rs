@@ -166,7 +166,7 @@ fn rule_02_healthy_report_must_match_the_assigned_hash_and_images() {
     let mut other_hash = good.clone();
     other_hash.applied_hash = Some(crds::images_hash(&images("v9")));
     let mut other_images = good.clone();
-    other_images.workload.as_mut().unwrap().images = images("v1");
+    other_images.workload.as_mut().unwrap().images = images("v1").into();
     let mut old_generation = good.clone();
     old_generation.workload.as_mut().unwrap().observed_generation = 6;
     let mut no_observation = good.clone();

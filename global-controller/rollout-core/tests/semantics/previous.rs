@@ -18,7 +18,7 @@ fn applying() -> Simulation {
 }
 
 fn previous_images(sim: &Simulation, member: &str) -> Option<BTreeMap<String, String>> {
-    sim.state.members[member].previous.as_ref().map(|previous| previous.images.clone())
+    sim.state.members[member].previous.as_ref().map(|previous| (*previous.images).clone())
 }
 
 #[test]
@@ -33,8 +33,13 @@ fn rule_13_observation_comes_first_and_becomes_the_previous_state() {
     assert_eq!(sim.decide_commands(), ["Apply m1: run 1 v2 over v1+proxy=proxy:v7, previous v1+proxy=proxy:v7"]);
     let mut images = images("v1");
     images.insert("proxy".to_owned(), "proxy:v7".to_owned());
-    let previous =
-        PreviousState { uid: "w1".to_owned(), images, healthy: false, snapshot: None, matched_revision: None };
+    let previous = PreviousState {
+        uid: "w1".to_owned(),
+        images: images.into(),
+        healthy: false,
+        snapshot: None,
+        matched_revision: None,
+    };
     assert_eq!(sim.state.members["m1"].previous.as_ref(), Some(&previous));
 }
 

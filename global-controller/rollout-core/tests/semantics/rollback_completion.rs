@@ -106,7 +106,7 @@ fn rule_30_report_with_other_images_does_not_complete_the_rollback() {
     sim.decide();
     sim.reconcile_agents();
     let report = sim.reports.get_mut("m02").unwrap();
-    report.workload.as_mut().unwrap().images = images("bad");
+    report.workload.as_mut().unwrap().images = images("bad").into();
     sim.decide();
     assert_eq!(sim.phase(), Phase::RollingBack);
 }

@@ -163,7 +163,7 @@ impl Simulation {
             let agent = &self.agents[member];
             report.fence == spec.fence
                 && report.outcome == outcome
-                && report.workload.as_ref().map(|workload| &workload.images) == agent.images(&spec).as_ref()
+                && report.workload.as_ref().map(|workload| &*workload.images) == agent.images(&spec).as_ref()
                 && report.workload.as_ref().is_none_or(|workload| workload.desired == agent.desired)
         });
         if !unchanged {
@@ -338,7 +338,7 @@ impl Agent {
             uid: self.uid.clone(),
             generation: 7,
             observed_generation: 7,
-            images: images.clone(),
+            images: images.clone().into(),
             rewritten: Images::new(),
             desired: self.desired,
             updated: self.desired,

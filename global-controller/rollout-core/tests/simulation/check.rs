@@ -9,7 +9,7 @@ use rollout_core::{
     lint_approvals, lint_assignments, summarize, waiting_on,
 };
 
-use super::{Simulation, claims};
+use super::Simulation;
 
 /// Maximum length of a message in the CRD schema.
 const MAX_MESSAGE_CHARS: usize = 1024;

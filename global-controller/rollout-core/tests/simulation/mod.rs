@@ -260,10 +260,15 @@ impl Simulation {
 
     pub fn inputs(&self) -> Inputs {
         Inputs {
+            batch_size: rollout_core::MIN_BATCH_SIZE,
             now: self.now,
             desired: self.desired(),
             members: self.members.clone(),
-            assignments: self.assignments.clone(),
+            assignments: self
+                .assignments
+                .iter()
+                .map(|(name, assignment)| (name.clone(), assignment.spec.clone()))
+                .collect(),
             reports: self.reports.clone(),
             claims: self.claims.clone(),
             actions: self.actions.clone(),

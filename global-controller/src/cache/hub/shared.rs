@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::RolloutAssignment;
+use crds::RolloutAssignmentSpec;
 use parking_lot::{RwLock, RwLockReadGuard};
 use rollout_core::Target;
 use tokio::sync::watch;
@@ -48,8 +48,8 @@ impl SharedHub {
     }
 
     /// Returns the member whose agent receives the assignment: the member itself, or the hub.
-    pub fn recipient<'a>(&'a self, member: &'a str, assignment: &RolloutAssignment) -> &'a str {
-        if assignment.spec.on_behalf_of.is_some() { &self.hub_member_name } else { member }
+    pub fn recipient<'a>(&'a self, member: &'a str, assignment: &RolloutAssignmentSpec) -> &'a str {
+        if assignment.on_behalf_of.is_some() { &self.hub_member_name } else { member }
     }
 
     /// Returns the UIDs of the rollouts on the hub that change any of the targets.

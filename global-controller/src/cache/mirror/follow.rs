@@ -117,7 +117,7 @@ mod tests {
     use store::Op;
 
     use super::*;
-    use crate::cache::mirror;
+
     use crate::cli::open_store::fixtures::open_leader;
 
     /// A mirror that starts late sees earlier writes, such as an uploaded assignment and an alert, even with more than
@@ -133,7 +133,7 @@ mod tests {
             received_at: 1,
         };
         let fence = json!({"epoch": 6, "generation": 1});
-        let assignment = mirror::build_assignment(
+        let assignment = crds::RolloutAssignment::new(
             "r",
             serde_json::from_value(json!({
                 "member": "m",

@@ -20,16 +20,19 @@ fn spec(uid: &str) -> RolloutAssignmentSpec {
     RolloutAssignmentSpec {
         binding: crds::Binding::default(),
         member: "m".to_owned(),
-        rollout: AssignedRollout { name: "r".to_owned(), uid: uid.to_owned(), run: 1 },
+        rollout: AssignedRollout { name: "r".to_owned(), uid: uid.to_owned(), run: 1 }.into(),
         revision: Revision("0".to_owned()),
         intent: Intent::Observe,
         fence: Fence { epoch: 5, generation: 0 },
-        workload: Some(AssignedWorkload {
-            kind: WorkloadKind::Deployment,
-            namespace: "shop".to_owned(),
-            name: "checkout".to_owned(),
-            images: BTreeMap::new(),
-        }),
+        workload: Some(
+            AssignedWorkload {
+                kind: WorkloadKind::Deployment,
+                namespace: "shop".to_owned(),
+                name: "checkout".to_owned(),
+                images: BTreeMap::new(),
+            }
+            .into(),
+        ),
         manifests: None,
         on_behalf_of: None,
         expected_hash: None,
@@ -46,7 +49,7 @@ fn spec(uid: &str) -> RolloutAssignmentSpec {
 fn assignment_generation_is_key_revision() {
     let mut mirror = Mirror::default();
     mirror.apply(&put(keys::assignment("m", "r"), &spec("u")), 17);
-    assert_eq!(mirror.assignment("m", "r").unwrap().spec.fence, Fence { epoch: 5, generation: 17 });
+    assert_eq!(mirror.assignment("m", "r").unwrap().fence, Fence { epoch: 5, generation: 17 });
     assert_eq!(mirror.assignments_by_rollout("u").len(), 1);
 }
 

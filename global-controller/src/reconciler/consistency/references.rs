@@ -348,7 +348,7 @@ impl AssignmentFacts {
     fn of(spec: RolloutAssignmentSpec) -> Self {
         let target = spec.workload.as_deref().map(Target::of_assigned);
         let RolloutAssignmentSpec { member, rollout, intent, fence, .. } = spec;
-        Self { uid: rollout.uid, names: (member, rollout.name), intent, target, epoch: fence.epoch }
+        Self { uid: rollout.uid.clone(), names: (member, rollout.name.clone()), intent, target, epoch: fence.epoch }
     }
 }
 

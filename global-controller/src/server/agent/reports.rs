@@ -188,8 +188,8 @@ async fn assignment_revision(
     let mirrored_revision = mirror
         .read()
         .assignment(&report.member, &report.rollout)
-        .filter(|assignment| matches_assignment(report, &assignment.spec))
-        .and_then(|assignment| u64::try_from(assignment.spec.fence.generation).ok());
+        .filter(|assignment| matches_assignment(report, assignment))
+        .and_then(|assignment| u64::try_from(assignment.fence.generation).ok());
     if mirrored_revision.is_some() && !bypass_mirror {
         return Ok(mirrored_revision);
     }
@@ -205,13 +205,13 @@ async fn assignment_revision(
 /// Returns true if the report is for this assignment and comes from the agent that holds it, which is the member's or
 /// the hub's.
 fn matches_assignment(report: &Report, assignment: &RolloutAssignmentSpec) -> bool {
-    assignment.rollout.uid == report.rollout_uid && assignment.on_behalf_of == report.on_behalf_of
+    assignment.rollout.uid == report.rollout_uid && assignment.on_behalf_of.as_deref() == report.on_behalf_of.as_ref()
 }
 
 fn mirrored_report(mirror: &SharedMirror, report: &Report) -> Option<(Version, u64)> {
     let mirror = mirror.read();
     let stored = mirror.report(&report.member, &report.rollout)?;
-    Some((version(&stored.status), stored.revision))
+    Some((version(stored.value()), stored.revision))
 }
 
 async fn stored_report(store: &Store, key: &str) -> Result<Option<(Version, u64)>, ApiError> {

@@ -8,7 +8,6 @@ use super::ingest::{IngestState, commit_or_reject};
 use super::reports;
 use super::store_rewind;
 use crate::cache::SharedHub;
-use crate::cache::mirror;
 use crate::common::keys;
 use crate::common::records::put;
 use crate::server::agent::rate_limit::WriteKind;
@@ -41,7 +40,7 @@ pub(crate) async fn store_upload(ingest: &IngestState, upload: Upload) -> Result
     }
     let mut validated = Vec::new();
     for assignment in assignments {
-        reports::check_on_behalf_of(hub, &member, assignment.spec.on_behalf_of.as_ref())?;
+        reports::check_on_behalf_of(hub, &member, assignment.spec.on_behalf_of.as_deref())?;
         let assignment = assignment.from_hub();
         validate(&assignment)?;
         validated.push(assignment);
@@ -57,7 +56,7 @@ pub(crate) async fn store_upload(ingest: &IngestState, upload: Upload) -> Result
             manifests.objects.clear();
         }
         let (owner, name) = (spec.member.clone(), spec.rollout.name.clone());
-        let assignment = RolloutAssignment { status, ..mirror::build_assignment(&name, spec) };
+        let assignment = RolloutAssignment { status, ..crds::RolloutAssignment::new(&name, spec) };
         check_run_number(hub, &assignment)?;
         ingest.check_rate_limit(&member, WriteKind::Report)?;
         let operation = put(keys::uploaded_assignment(&owner, &name), &assignment)?;
@@ -110,7 +109,7 @@ pub(crate) fn validate(assignment: &RolloutAssignment) -> Result<(), ApiError> {
     let spec = &assignment.spec;
     let RolloutAssignment { status, .. } = assignment;
     let valid_name = assignment.metadata.name.as_ref() == Some(&spec.rollout.name) && !spec.rollout.name.contains('/');
-    let images = [Some(spec.images()), spec.previous.as_ref().map(|previous| &previous.images)];
+    let images = [Some(spec.images()), spec.previous.as_ref().map(|previous| &*previous.images)];
     let valid = valid_name
         && spec.rollout.name.len() <= MAX_NAME_BYTES
         && spec.workload.as_ref().is_none_or(|workload| {
@@ -118,7 +117,7 @@ pub(crate) fn validate(assignment: &RolloutAssignment) -> Result<(), ApiError> {
         })
         && spec.on_behalf_of.as_ref().is_none_or(|on_behalf_of| on_behalf_of.name.len() <= MAX_WORKLOAD_BYTES)
         && crds::Binding::is_valid_id(&spec.binding.cluster_id)
-        && spec.manifests.as_ref().is_none_or(manifests_within_limits)
+        && spec.manifests.as_deref().is_none_or(manifests_within_limits)
         && [&spec.rollout.uid, &spec.revision.0].iter().all(|value| value.len() <= reports::MAX_HASH_BYTES)
         && spec.expected_hash.as_ref().is_none_or(|hash| hash.len() <= reports::MAX_HASH_BYTES)
         && spec.previous.as_ref().is_none_or(|previous| {
@@ -160,7 +159,7 @@ mod tests {
             "member": "m1", "rollout": {"name": name, "uid": "u", "run": run}, "revision": "7a", "intent": "Observe",
             "fence": {"epoch": 1, "generation": 1}, "deadlineSeconds": 600,
         });
-        mirror::build_assignment(name, serde_json::from_value(spec).unwrap())
+        crds::RolloutAssignment::new(name, serde_json::from_value(spec).unwrap())
     }
 
     #[test]

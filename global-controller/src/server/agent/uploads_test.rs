@@ -7,7 +7,6 @@ use store::Op;
 use tokio::time::Instant;
 
 use super::uploads::validate;
-use crate::cache::mirror;
 use crate::common::keys;
 use crate::common::records::{RecoveryCause, RecoveryRecord, put};
 use crate::server::agent::rate_limit::WriteKind;
@@ -24,7 +23,7 @@ fn start_recovery_operations(epoch: i64) -> Vec<Op> {
 
 /// Returns the assignment of rollout "r" as the member stores it.
 fn member_assignment(member: &str) -> Value {
-    json!(mirror::build_assignment("r", serde_json::from_value(assignment_spec(member, "r", "u")).unwrap()))
+    json!(crds::RolloutAssignment::new("r", serde_json::from_value(assignment_spec(member, "r", "u")).unwrap()))
 }
 
 async fn upload(replica: &TestReplica, member: &str, assignments: &[Value], complete: bool) -> u16 {

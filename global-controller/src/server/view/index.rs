@@ -15,6 +15,7 @@ use super::placement::{GroupTotals, Placement, group_totals, members_of};
 use super::query::{Grouping, PageKind, Row as _};
 use super::types::{AssignmentCounts, ClusterRow, RolloutView};
 use crate::cache::bus::{DirtySet, Subscription};
+use crate::cache::changes::ChangeTracker;
 use crate::cache::hub::HubRollout;
 use crate::cache::{Caches, Snapshot};
 use crate::server::auth::visibility::Visibility;
@@ -36,6 +37,7 @@ pub(super) struct Index {
     pub caches: Arc<Caches>,
     pub members: Map<MemberInfo>,
     changes: Subscription,
+    tracker: ChangeTracker,
     resync_at: Instant,
     /// Increases with every batch of changes.
     generation: u64,
@@ -50,9 +52,7 @@ pub(super) struct Index {
 
 struct CachedRollout {
     view: Arc<RolloutView>,
-    status: ClusterScopeRolloutStatus,
     built_in: u64,
-    checked_in: u64,
 }
 
 /// The results that depend on which rollouts a user may see.
@@ -107,7 +107,8 @@ impl Fleet {
 impl Index {
     pub fn new(caches: Arc<Caches>) -> Self {
         Self {
-            changes: caches.bus.subscribe(),
+            changes: caches.bus.subscribe(|_| true),
+            tracker: ChangeTracker::default(),
             caches,
             members: Map::new(),
             resync_at: Instant::now(),
@@ -125,18 +126,22 @@ impl Index {
         if dirty == DirtySet::default() && now < self.resync_at {
             return;
         }
-        self.resync_at = now + RESYNC_INTERVAL;
+        if self.resync_at <= now {
+            self.resync_at = now + RESYNC_INTERVAL;
+            self.rollouts.clear();
+        }
         self.generation += 1;
-        let previous = std::mem::replace(&mut self.members, self.caches.member_facts());
+        let affected = self.tracker.affected_rollouts(&self.caches, &dirty);
+        let previous = std::mem::replace(&mut self.members, self.tracker.members().clone());
         if dirty.everything {
             self.rollouts.clear();
             self.totals.clear();
             self.scopes.clear();
         }
         self.totals.retain(|(uid, _), _| !dirty.rollouts.contains(uid));
-        let changed_rollouts: Vec<_> = dirty.rollouts.iter().map(|uid| self.rollouts.remove(uid)).collect();
+        let changed_rollouts: Vec<_> = affected.iter().map(|uid| self.rollouts.remove(uid)).collect();
         // Compare the facts themselves, because they may be newer than the notifications.
-        let changed_members = changed_members(&previous, &self.members);
+        let changed_members: Vec<_> = self.members.changes_since(&previous).map(|(name, ..)| name.clone()).collect();
         if !changed_members.is_empty() {
             self.members_changed_in = self.generation;
             self.drop_affected_totals(&previous, &changed_members);
@@ -208,28 +213,19 @@ impl Index {
 
     fn view_of(&mut self, object: &HubRollout) -> Option<Arc<RolloutView>> {
         let (uid, generation) = (object.metadata.uid.as_ref()?, self.generation);
-        if let Some(cached) = self.rollouts.get(uid).filter(|cached| cached.checked_in == generation) {
+        if let Some(cached) = self.rollouts.get(uid) {
             return Some(Arc::clone(&cached.view));
         }
         let summary = self.caches.summary(uid, &self.members);
         // There is no summary while the spec waits for validation. The rollout must stay listed, and can be aborted.
         let unpublished = ClusterScopeRolloutStatus::default();
         let status = summary.as_ref().map(|summary| &summary.status).or(object.status.as_ref()).unwrap_or(&unpublished);
-        if let Some(cached) = self.rollouts.get_mut(uid).filter(|cached| cached.status == *status) {
-            cached.checked_in = generation;
-            return Some(Arc::clone(&cached.view));
-        }
         let conditions = summary.as_ref().map_or(&[][..], |summary| &summary.conditions);
         let mirror = self.caches.mirror.read();
         let run = mirror.rollout(uid).and_then(|stored| stored.state.run());
         let view = Arc::new(RolloutView::of(object, run, status.clone(), conditions));
         drop(mirror);
-        let cached = CachedRollout {
-            view: Arc::clone(&view),
-            status: status.clone(),
-            built_in: generation,
-            checked_in: generation,
-        };
+        let cached = CachedRollout { view: Arc::clone(&view), built_in: generation };
         self.rollouts.insert(uid.clone(), cached);
         Some(view)
     }
@@ -282,20 +278,4 @@ impl Index {
         }
         self.scopes.entry(visibility.clone()).or_default()
     }
-}
-
-/// Returns the members that were added, changed or removed.
-fn changed_members(previous: &Map<MemberInfo>, current: &Map<MemberInfo>) -> Vec<String> {
-    if previous == current {
-        return Vec::new();
-    }
-    let (mut changed, mut previous) = (Vec::new(), previous.iter().peekable());
-    for (name, info) in current.iter() {
-        changed.extend(std::iter::from_fn(|| previous.next_if(|(old, _)| *old < name)).map(|(old, _)| old.clone()));
-        if previous.next_if(|(old, _)| *old == name).is_none_or(|(_, old)| !std::ptr::eq(old, info) && old != info) {
-            changed.push(name.clone());
-        }
-    }
-    changed.extend(previous.map(|(old, _)| old.clone()));
-    changed
 }

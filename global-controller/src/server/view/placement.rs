@@ -84,7 +84,7 @@ impl<'a> Placement<'a> {
     /// Returns the reported image tags. For manifests and fields, returns the revision that the agent reports as
     /// applied, or else the last one that was healthy.
     fn find_version(&self) -> Option<String> {
-        let spec = &self.snapshot.inputs.assignments.get(self.member)?.spec;
+        let spec = &self.snapshot.inputs.assignments.get(self.member)?;
         if spec.manifests.is_none() {
             return version_of(self.images());
         }
@@ -107,7 +107,7 @@ impl<'a> Placement<'a> {
     }
 
     pub fn to_json(&self) -> Value {
-        let spec = self.snapshot.inputs.assignments.get(self.member).map(|assignment| &assignment.spec);
+        let spec = self.snapshot.inputs.assignments.get(self.member).map(|assignment| assignment);
         let objects = self.observed().filter(|_| spec.is_some_and(|spec| spec.manifests.is_some()));
         json!({
             "name": self.name,

@@ -251,13 +251,13 @@ impl AssignmentCounts {
     pub fn of(member: &str, mirror: &Mirror, visibility: &Visibility) -> Self {
         let mut counts = Self::default();
         for (rollout, assignment) in mirror.assignments_of(member).filter(|(name, _)| visibility.includes(name)) {
-            let report = mirror.report(member, rollout).filter(|report| report.status.fence == assignment.spec.fence);
+            let report = mirror.report(member, rollout).filter(|report| report.value().fence == assignment.fence);
             let is_skipped = || {
-                let stored = mirror.rollout(&assignment.spec.rollout.uid);
+                let stored = mirror.rollout(&assignment.rollout.uid);
                 stored.is_some_and(|stored| stored.state.phase_of(member) == MemberPhase::Skipped)
             };
             counts.total += 1;
-            match report.map(|report| report.status.outcome) {
+            match report.map(|report| report.value().outcome) {
                 None | Some(ReportOutcome::Accepted | ReportOutcome::Progressing) => counts.updating += 1,
                 Some(outcome) => counts.errors += u32::from(is_error(outcome) && !is_skipped()),
             }

@@ -81,7 +81,7 @@ impl TestHub {
     fn report(&self, rollout: &str, member: &str, image: &str, outcome: ReportOutcome) {
         self.apply(rollout, &spec(rollout, "m000"));
         self.assign(rollout, member);
-        let spec = self.caches.mirror.read().assignment(member, rollout).unwrap().spec.clone();
+        let spec = self.caches.mirror.read().assignment(member, rollout).unwrap().clone();
         let status = RolloutAssignmentStatus {
             fence: spec.fence,
             outcome,

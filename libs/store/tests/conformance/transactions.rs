@@ -1,6 +1,6 @@
 //! Transactions: atomicity, preconditions and limits.
 
-use store::{MAX_KEY_BYTES, MAX_OPERATIONS, MAX_TXN_BYTES, Store, TxnOutcome, WatchEvent, WriteError};
+use store::{MAX_KEY_BYTES, MAX_TXN_BYTES, Store, TxnOutcome, WatchEvent, WriteError};
 
 use crate::backend::{Backend, Requirement, get_existing};
 use crate::common::{absent, at, commit_txn, delete, next_event, put, read, write};
