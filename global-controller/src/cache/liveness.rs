@@ -229,14 +229,6 @@ mod tests {
     }
 
     #[test]
-    fn late_forwarded_heartbeat_is_published() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        let mut heartbeats = HeartbeatLog::default();
-        heartbeats.record_heartbeat("m", at(2), at(5));
-    }
-
-    #[test]
     fn heartbeat_is_forwarded_once() {
         let start = Instant::now();
         let mut heartbeats = HeartbeatLog::default();

@@ -299,7 +299,9 @@ impl Mirror {
             Some(Key::Member { uid, member }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
                     let mut record = decode_value(key, value);
-                    record.iter_mut().for_each(|record| self.interner.intern_record(record));
+                    if let Some(record) = &mut record {
+                        self.interner.intern_record(record);
+                    }
                     set_shared(&mut stored.state.members, member, record);
                 }
                 rollout_changed(uid)

@@ -237,7 +237,7 @@ impl Caches {
         }
         // The new assignments would overwrite withdrawals that another agent has not received yet.
         let has_other_location = |member: &&String| {
-            let assignment = mirror.assignment(member, &rollout.name).map(|assignment| assignment);
+            let assignment = mirror.assignment(member, &rollout.name);
             assignment.is_some_and(|spec| spec.rollout.uid != rollout.uid && spec.on_behalf_of.is_some() != is_on_hub)
         };
         if let Some(member) = members.keys().find(has_other_location) {

@@ -41,7 +41,7 @@ async fn sent_manifests(replica: &TestReplica, intent: &str, overrides: &[i32]) 
     let assignment = crds::RolloutAssignment::new("checkout", serde_json::from_value(spec).unwrap());
     let parts = replica.payloads.insert_manifests(&assignment.spec, crate::delivery::encode(&assignment)).await?;
     let assignment: crds::RolloutAssignment = serde_json::from_slice(&parts.concat()).unwrap();
-    Ok(assignment.spec.manifests.unwrap().objects)
+    Ok(assignment.spec.manifests.unwrap().into_inner().objects)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -47,6 +47,7 @@ async fn changes_select_affected_objects_per_lane() {
         (DirtySet { rollouts: ["u".to_owned()].into(), ..DirtySet::default() }, [with_action.clone(), vec![]]),
         (DirtySet { leader: true, ..DirtySet::default() }, [with_action, vec![member("m1"), member("m2")]]),
     ] {
+        publisher.pacer = Pacer::default();
         let found = [Lane::Rollouts, Lane::Members]
             .map(|lane| publisher.affected_objects(lane, dirty.clone(), false, Instant::now()));
         assert_eq!(found, expected.map(BTreeSet::from_iter), "{dirty:?}");
@@ -179,5 +180,21 @@ async fn deleting_an_oversized_rollout_takes_at_most_one_write() {
     let header = json!({"name": "r", "uid": "r", "deleting": true, "finalizerReleased": true});
     replica.put(keys::header("r"), &header).await;
     assert_eq!(requests(deleting).await[0].1[1]["op"], "remove");
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_61_progress_waits_for_its_turn_but_a_new_spec_does_not() {
+    let replica = TestReplica::open().await;
+    replica.set_rollouts(vec![checkout(&json!({}))]);
+    let (mut pacer, caches, uid, now) = (Pacer::default(), &replica.caches, "u".to_owned(), Instant::now());
+    assert!(pacer.admit(caches, &uid));
+    for expected in [Some(uid.clone()), None] {
+        assert!(!pacer.admit(caches, &uid));
+        assert_eq!(pacer.take_due(caches, now), expected);
+    }
+    assert_eq!(pacer.take_due(caches, pacer.next_turn().unwrap()), Some(uid.clone()));
+    replica.set_rollouts(vec![checkout(&json!({"metadata": {"generation": 2}}))]);
+    assert!(pacer.admit(caches, &uid));
     replica.close().await;
 }

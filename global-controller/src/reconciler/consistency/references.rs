@@ -80,13 +80,13 @@ impl StoreIndex {
             self.unknown_keys += 1;
             return;
         };
-        if let Err(error) = self.add_record(key, &item.value) {
+        if let Err(error) = self.add_record(&key, &item.value) {
             self.decode_failures.push(Violation::new(&item.key, format!("failed to decode value: {error}")));
         }
     }
 
-    fn add_record(&mut self, key: Key<'_>, value: &[u8]) -> Result<(), serde_json::Error> {
-        match key {
+    fn add_record(&mut self, key: &Key<'_>, value: &[u8]) -> Result<(), serde_json::Error> {
+        match *key {
             Key::Epoch => self.epoch = Some(decode(value)?),
             Key::Recovery => drop(decode::<RecoveryRecord>(value)?),
             Key::Rewind => drop(decode::<RewindEvidence>(value)?),

@@ -107,7 +107,7 @@ impl<'a> Placement<'a> {
     }
 
     pub fn to_json(&self) -> Value {
-        let spec = self.snapshot.inputs.assignments.get(self.member).map(|assignment| assignment);
+        let spec = self.snapshot.inputs.assignments.get(self.member);
         let objects = self.observed().filter(|_| spec.is_some_and(|spec| spec.manifests.is_some()));
         json!({
             "name": self.name,
