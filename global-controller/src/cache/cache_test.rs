@@ -56,7 +56,7 @@ fn cached_facts_follow_store_and_heartbeats() {
 fn member_facts_are_complete_after_bus_overflow() {
     let caches = caches(&[]);
     assert_facts_change(&caches, || {
-        for name in &member_names(5_000) {
+        for name in &member_names(17_000) {
             caches.hub.update(|hub| hub.add_member(name));
         }
     });
@@ -137,4 +137,26 @@ fn rule_50_rollout_sees_and_follows_a_claim_on_its_hub_object_under_another_name
     let claims = caches.snapshot("direct", &caches.member_facts()).inputs.claims;
     assert_eq!(claims.holder("hub", &resolved).map(|claim| claim.rollout.as_str()), Some("on-hub"));
     assert_eq!(caches.hub.rollouts_overlapping(&[pattern].into()), ["direct"]);
+}
+
+#[test]
+fn rule_61_member_change_affects_only_the_rollouts_that_read_it() {
+    let caches = caches(&[]);
+    let rollouts = ["east", "west"].map(|region| {
+        let spec = json!({"targetClusters": null, "clusterSelector": {"matchLabels": {"region": region}}});
+        crate::testing::objects::checkout(&json!({"metadata": {"name": region, "uid": region}, "spec": spec}))
+    });
+    caches.hub.update(|hub| hub.populate(rollouts.into(), &[]));
+    let mut tracker = changes::ChangeTracker::default();
+    for (labels, cordoned, expected) in [
+        (json!({"region": "east"}), false, &["east"][..]),
+        (json!({"region": "east", "owner": "payments"}), false, &[]),
+        (json!({"region": "east"}), true, &["east"]),
+        (json!({"region": "west"}), true, &["east", "west"]),
+    ] {
+        let mut member = MemberCluster::new("m", MemberClusterSpec { cordoned, ..MemberClusterSpec::default() });
+        member.metadata.labels = serde_json::from_value(labels.clone()).unwrap();
+        caches.hub.update(|hub| hub.put(member));
+        assert_eq!(Vec::from_iter(tracker.affected_rollouts(&caches, &bus::DirtySet::default())), expected, "{labels}");
+    }
 }

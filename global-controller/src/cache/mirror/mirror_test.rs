@@ -123,3 +123,14 @@ fn deleted_keys_leave_no_entries() {
     }
     assert_eq!(mirror, Mirror::default());
 }
+
+#[test]
+fn assignment_is_held_once_and_shares_its_payload() {
+    let mut mirror = Mirror::default();
+    for member in ["a", "b"] {
+        mirror.apply(&put(keys::assignment(member, "r"), &spec("u")), 1);
+    }
+    let by_rollout = mirror.assignments_by_rollout("u");
+    assert!(std::ptr::eq(mirror.assignment("a", "r").unwrap(), by_rollout.get("a").unwrap()));
+    assert!(std::ptr::eq(by_rollout["a"].images(), by_rollout["b"].images()));
+}
