@@ -18,13 +18,19 @@ pub(super) async fn variables(
     let builtin = [("KUBERNETES_SERVICE_HOST", host), ("KUBERNETES_SERVICE_PORT", port)];
     let mut variables = BTreeMap::from(builtin.map(|(name, value)| (name.to_owned(), value.to_owned())));
     for variable in container.env.iter().flatten() {
-        let value = resolve_variable(&cluster.client, pod, variable, address).await?;
+        let value = resolve_variable(&cluster.client, pod, container, variable, address).await?;
         variables.insert(variable.name.clone(), expand(&value, &variables));
     }
     Ok(variables)
 }
 
-async fn resolve_variable(client: &Client, pod: &Pod, variable: &EnvVar, address: &str) -> Result<String> {
+async fn resolve_variable(
+    client: &Client,
+    pod: &Pod,
+    container: &Container,
+    variable: &EnvVar,
+    address: &str,
+) -> Result<String> {
     let Some(from) = &variable.value_from else { return Ok(variable.value.clone().unwrap_or_default()) };
     let namespace = pod.namespace().unwrap_or_default();
     if let Some(field) = &from.field_ref {
@@ -34,6 +40,9 @@ async fn resolve_variable(client: &Client, pod: &Pod, variable: &EnvVar, address
             "status.podIP" => address.to_owned(),
             other => bail!("unsupported fieldRef {other}"),
         });
+    }
+    if let Some(field) = &from.resource_field_ref {
+        return Ok(super::resources::resolve_field(container, field)?.to_string());
     }
     if let Some(key) = &from.secret_key_ref {
         let secret = Api::<Secret>::namespaced(client.clone(), &namespace).get_opt(&key.name).await?;

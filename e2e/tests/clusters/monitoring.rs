@@ -8,6 +8,7 @@ use crds::Phase;
 use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
 use e2e::playground::{Playground, charts};
+use e2e::process::resident_kibibytes;
 use e2e::progress::Progress;
 use e2e::prometheus::{Prometheus, PrometheusSetup};
 use serde_json::Value;
@@ -75,6 +76,22 @@ async fn check_rules_and_dashboard(playground: &Playground) {
         (metrics_in(&rendered.rules, &rendered.queries), metrics_in(&rules["spec"], &[]));
     wait_for_metrics(playground, "controller-1", &hub_metrics).await;
     wait_for_metrics(playground, "member-1/agent", &member_metrics).await;
+    check_memory_gauges(playground).await;
+}
+
+/// Compares the controller's memory gauges with the kernel's measurement and with the chart's default limit of 1Gi.
+async fn check_memory_gauges(playground: &Playground) {
+    eventually("the resident memory gauge to be within 1% of the kernel's value", || async {
+        let text = playground.metrics("controller-1").await?;
+        let read_gauge = |name: &str| -> u64 {
+            text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().parse().unwrap()
+        };
+        assert_eq!(read_gauge("clusterrollout_controller_memory_limit_bytes"), 1 << 30);
+        let exported = read_gauge("clusterrollout_controller_memory_resident_bytes");
+        let actual = resident_kibibytes(playground.pid("controller-1")?.unwrap())? * 1024;
+        Ok(if exported.abs_diff(actual) < actual / 100 { Ok(()) } else { Err(format!("{exported}, not {actual}")) })
+    })
+    .await;
 }
 
 /// Checks a chart's rules and runs their unit tests.

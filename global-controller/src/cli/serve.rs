@@ -93,6 +93,9 @@ pub struct Arguments {
     /// IP address to listen on in place of 0.0.0.0 in the configuration, such as the pod IP.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
+    /// Memory limit of the container, to export as a metric. The controller does not enforce it.
+    #[arg(long, env = "CONTROLLER_MEMORY_LIMIT", value_name = "BYTES")]
+    memory_limit: Option<u64>,
 }
 
 /// Reads the configuration and runs a replica until SIGINT or SIGTERM.
@@ -100,14 +103,14 @@ pub struct Arguments {
 /// # Errors
 ///
 /// Fails if the configuration is invalid, the replica cannot start, or one of its servers exits.
-pub async fn run(Arguments { config: path, id, store, address }: Arguments) -> anyhow::Result<()> {
+pub async fn run(Arguments { config: path, id, store, address, memory_limit }: Arguments) -> anyhow::Result<()> {
     let config = Config::read(&path, id.as_deref(), store.as_deref())
         .with_context(|| format!("invalid configuration '{}'", path.display()))?
         .with_listen_address(address);
     let _traces = logging::init("global-controller", config.log_format);
     // The kube client uses the process-wide crypto provider, and several may be compiled in.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    Ok(serve(config, path, shutdown_on_signal()?).await?)
+    Ok(serve(config, path, memory_limit, shutdown_on_signal()?).await?)
 }
 
 /// Returns a token that is canceled on SIGINT or SIGTERM.
@@ -128,12 +131,18 @@ fn shutdown_on_signal() -> anyhow::Result<CancellationToken> {
 }
 
 /// Runs the controller until `shutdown` is canceled, then hands over leadership and returns. `config_path` is reloaded
-/// when it changes.
-pub async fn serve(config: Config, config_path: PathBuf, shutdown: CancellationToken) -> Result<(), Error> {
+/// when it changes. `memory_limit` is in bytes.
+pub async fn serve(
+    config: Config,
+    config_path: PathBuf,
+    memory_limit: Option<u64>,
+    shutdown: CancellationToken,
+) -> Result<(), Error> {
     mtls::raise_open_files();
     let kube_client = hub_client(&config).await?;
     let (events, event_receiver) = event_queue::channel();
     let reporter = CaReporter::new(events);
+    reporter.metrics.memory.limit.set(memory_limit.unwrap_or(0));
     let certificate = tokio::select! {
         certificate = ReplicaCertificate::obtain(&config, reporter.clone()) => certificate?,
         Err(error) = serve_while_ca_is_lost(&config, &reporter) => return Err(error),

@@ -1,6 +1,7 @@
 //! The Prometheus metrics of the controller.
 
 pub(crate) mod alerts;
+mod memory;
 pub(crate) mod queries;
 #[cfg(test)]
 mod reference_test;
@@ -23,6 +24,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 pub use alerts::AlertMetrics;
+use memory::MemoryMetrics;
 pub use queries::QueryMetrics;
 pub(crate) use rollouts::RolloutMetrics;
 
@@ -151,6 +153,8 @@ pub(crate) struct Metrics {
     pub queries: QueryMetrics,
     /// The number of faults that the latest consistency check found.
     pub consistency_faults: Gauge,
+    /// Memory usage and limit.
+    pub memory: MemoryMetrics,
     /// Alert delivery.
     pub alerts: AlertMetrics,
     /// Rollout status.
@@ -193,6 +197,7 @@ impl Metrics {
             clock_offset_millis: Gauge::default(),
             queries: QueryMetrics::default(),
             consistency_faults: Gauge::default(),
+            memory: MemoryMetrics::default(),
             alerts: AlertMetrics::default(),
             rollouts: RolloutMetrics::default(),
             certificate: Default::default(),
@@ -242,6 +247,7 @@ impl Metrics {
         registry.register("ca_secret_unusable", help, metrics.ca_secret_unusable.clone());
         let help = "Times that this replica restored a CA Secret from memory";
         registry.register("ca_secret_restores", help, metrics.ca_secret_restores.clone());
+        metrics.memory.register(registry);
         metrics.queries.register(registry);
         metrics.alerts.register(registry);
         // These use the product prefix, so the names do not depend on which binary exports them.
@@ -268,6 +274,7 @@ impl Metrics {
         if let Some(credentials) = self.certificate.0.get().and_then(|identity| identity.credentials()) {
             self.certificate.1.set(credentials.remaining_fraction(SystemTime::now()));
         }
+        self.memory.refresh();
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)

@@ -34,6 +34,17 @@ groups:
     annotations:
       summary: "The ClusterRollout controller has no leader"
       description: "Rollouts do not progress, and only agents can roll back. A majority of replicas must be able to reach each other. Check the pods and logs of StatefulSet global-controller."
+  # Uses the recent peak and has no `for` clause, because one short peak is enough for an OOM kill.
+  - alert: ClusterRolloutMemoryHigh
+    expr: |
+      max by (pod, instance) (
+        max_over_time(clusterrollout_controller_memory_resident_bytes[10m])
+        / (clusterrollout_controller_memory_limit_bytes > 0)
+      ) > 0.8
+    labels: {severity: warning}
+    annotations:
+      summary: "Controller {{ or $labels.pod $labels.instance }} reached {{ $value | humanizePercentage }} of its memory limit"
+      description: "The replica is OOM-killed at the limit. Raise resources.limits.memory in the hub chart. See 'Responding to high memory usage' in docs/operations/monitoring.md."
   - alert: ClusterRolloutCASecretUnusable
     expr: max by (secret) (clusterrollout_controller_ca_secret_unusable) == 1
     for: 1m

@@ -83,6 +83,13 @@ containers:
       fieldRef:
         apiVersion: v1
         fieldPath: metadata.name
+  # Set even if the values have no limit, because a LimitRange can add one. Without any limit, the kubelet passes the
+  # node's allocatable memory. The divisor is explicit, because GitOps tools report its default as drift.
+  - name: CONTROLLER_MEMORY_LIMIT
+    valueFrom:
+      resourceFieldRef:
+        divisor: "1"
+        resource: limits.memory
   - name: POD_IP
     valueFrom:
       fieldRef:

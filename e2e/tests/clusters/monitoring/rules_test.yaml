@@ -132,3 +132,27 @@ tests:
     - labels: 'ALERTS{alertname="ClusterRolloutCASecretRestored", alertstate="firing", secret="rollout-replica-ca", severity="warning"}'
       value: 1
   - {expr: ALERTS, eval_time: 2h}
+
+- name: a memory peak alerts for its replica, unless the limit is unknown
+  interval: 1m
+  input_series:
+  - {series: 'clusterrollout_controller_leading', values: '1x60'}
+  - {series: 'clusterrollout_controller_memory_resident_bytes{instance="c1", pod="p1"}', values: '500x9 850 500x50'}
+  - {series: 'clusterrollout_controller_memory_limit_bytes{instance="c1", pod="p1"}', values: '1000x60'}
+  - {series: 'clusterrollout_controller_memory_resident_bytes{instance="c2", pod="p2"}', values: '1580x60'}
+  - {series: 'clusterrollout_controller_memory_limit_bytes{instance="c2", pod="p2"}', values: '2000x60'}
+  - {series: 'clusterrollout_controller_memory_resident_bytes{instance="c3", pod="p3"}', values: '900x60'}
+  - {series: 'clusterrollout_controller_memory_limit_bytes{instance="c3", pod="p3"}', values: '0x60'}
+  promql_expr_test:
+  - {expr: ALERTS, eval_time: 9m}
+  - expr: ALERTS
+    eval_time: 10m
+    exp_samples:
+    - labels: 'ALERTS{alertname="ClusterRolloutMemoryHigh", alertstate="firing", instance="c1", pod="p1", severity="warning"}'
+      value: 1
+  - expr: ALERTS
+    eval_time: 19m
+    exp_samples:
+    - labels: 'ALERTS{alertname="ClusterRolloutMemoryHigh", alertstate="firing", instance="c1", pod="p1", severity="warning"}'
+      value: 1
+  - {expr: ALERTS, eval_time: 21m}

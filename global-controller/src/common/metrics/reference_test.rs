@@ -34,7 +34,9 @@ fn populated_metrics() -> Metrics {
 #[test]
 fn metrics_match_the_reference_snapshot() {
     let metrics = populated_metrics();
-    let text = metrics.encode().unwrap();
+    // `Metrics::encode` would sample the resident memory, which differs between runs.
+    let mut text = String::new();
+    encode(&mut text, &metrics.registry).unwrap();
     // The registry lists its metrics, including empty families, only in its debug output.
     for descriptor in format!("{:?}", metrics.registry).split("Descriptor { name: \"").skip(1) {
         let help = descriptor.split('"').nth(2).unwrap();
