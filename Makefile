@@ -58,10 +58,10 @@ fix: ## Format the code, and regenerate deploy/crds and docs/reference
 docs: ## Build the documentation site in target/book, and check links and anchors
 	scripts/docs
 
-screenshots: ## Regenerate the screenshots in docs/images (all themes and screen sizes go to target/screenshots)
+screenshots: ## Regenerate docs/images/run.png (all pages, themes and screen sizes go to target/screenshots)
 	@mkdir -p target/screenshots
 	SCREENSHOTS='$(CURDIR)/target/screenshots' $(CARGO) test --workspace --locked --test clusters -- dashboard:: history::
-	cp target/screenshots/dashboard.png target/screenshots/run.png docs/images
+	cp target/screenshots/run.png docs/images
 
 images: ## Build the controller and agent images in target/images, for docker load or crane push
 	$(CARGO) run --quiet --locked --package release -- images target/images

@@ -32,7 +32,7 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     browser.run("location.hash = '#rollout=checkout';").await.unwrap();
     browser.wait_until("no rollout", "return document.body.innerText.includes('not found');").await;
 
-    let strategy = "{canary: {steps: [{setWeight: 10, pause: 3}, {setWeight: 50}], soakSeconds: 1}}";
+    let strategy = "{canary: {steps: [{setWeight: 10, pause: 6}, {setWeight: 50}], soakSeconds: 1}}";
     apply(&playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, strategy)).await;
     browser
         .wait_until("one member healthy", &card_script("card.dataset.healthy === '1' && card.dataset.total === '3'"))

@@ -49,13 +49,15 @@ export async function loadSession() {
   byId("log-out").hidden = !document.cookie.includes("rollout-logged-in");
 }
 
-async function logIn(event) {
+// Returns true if the login succeeded.
+export async function logIn(event) {
   event.preventDefault();
   const token = byId("token").value;
   byId("token").value = "";
   const response = await fetch("api/v1/login", { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ token }) });
   setText(byId("login-note"), response.ok ? "" : await response.text());
-  if (response.ok) location.reload();
+  if (response.ok) await loadSession();
+  return response.ok;
 }
 
 async function logOut() {
@@ -132,6 +134,5 @@ async function postAction(request, revision) {
   }
 }
 
-byId("login").addEventListener("submit", logIn);
 byId("log-out").addEventListener("click", logOut);
 byId("action-cancel").addEventListener("click", () => byId("action-dialog").close());

@@ -1,6 +1,6 @@
 // The dashboard's entry point. Shows the page that the URL names, and how old its data is.
 
-import { loadSession } from "./actions.js";
+import { loadSession, logIn } from "./actions.js";
 import { absoluteTime, byId, changedLink, currentView, duration, refreshRelativeTimes, setData, setNote, setText, setTooltip } from "./common.js";
 import { drawHistory } from "./history.js";
 import { drawPage } from "./pages.js";
@@ -101,6 +101,7 @@ byId("search").addEventListener("input", () => {
 for (const id of ["group-by", "columns"]) {
   byId(id).addEventListener("change", ({ target }) => (location.hash = changedLink({ group: target.value, value: null })));
 }
+byId("login").addEventListener("submit", async (event) => (await logIn(event)) && navigate());
 byId("history").addEventListener("toggle", drawHistory);
 addEventListener("hashchange", navigate);
 stream.onChange = draw;

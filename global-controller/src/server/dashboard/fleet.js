@@ -7,6 +7,8 @@ import { STATES, describeStates, groupName, versionsIn } from "./states.js";
 // Pairs of [maximum fleet size, cell size in pixels].
 const CELL_SIZES = [[40, 22], [400, 14], [2000, 9], [Infinity, 5]];
 const GAP = 2;
+// A group with more members than this takes the full width.
+const WIDE_GROUP = 1500;
 
 // Each state has its own shape, so that it does not depend on color.
 const PAINT = {
@@ -68,18 +70,18 @@ export function drawFleet({ rollout, groups, group: grouping }) {
     const versions = versionsIn(totals).map(([version, count]) => `${version} ×${count}`).join(", ");
     const heading = link(changedLink({ group: grouping, value: totals.value, state: null }), "name", name);
     const summary = element("p", "message", `${plural(totals.total, "cluster")}: ${describeStates(totals.states)}`);
-    return group("li", "group", group("p", "card-head", heading, element("span", "image", versions)), canvas, summary);
+    return group("li", totals.total > WIDE_GROUP ? "group wide" : "group", group("p", "card-head", heading, element("span", "image", versions)), canvas, summary);
   }));
   const members = groups.reduce((sum, { total }) => sum + total, 0);
   const size = CELL_SIZES.find(([max]) => members <= max)[1];
-  const columns = Math.max(1, Math.floor(list.firstChild.clientWidth / (size + GAP)));
-  list.querySelectorAll("canvas").forEach((canvas, index) => drawCells(canvas, { ...groups[index], grouping }, size, columns));
+  list.querySelectorAll("canvas").forEach((canvas, index) => drawCells(canvas, { ...groups[index], grouping }, size));
   drawLegend();
 }
 
-function drawCells(canvas, { states, value, grouping }, size, columns) {
+function drawCells(canvas, { states, value, grouping }, size) {
   const cells = Object.keys(PAINT).concat("unknown").flatMap((state) => Array(states[state] ?? 0).fill(state));
   const pitch = size + GAP;
+  const columns = Math.max(1, Math.floor(canvas.parentNode.clientWidth / pitch));
   const context = resizeCanvas(canvas, Math.min(columns, cells.length) * pitch, Math.ceil(cells.length / columns) * pitch);
   cells.forEach((state, index) => (PAINT[state] ?? PAINT.unreachable)(context, (index % columns) * pitch, Math.floor(index / columns) * pitch, size));
   canvas.onclick = ({ offsetX, offsetY }) => {

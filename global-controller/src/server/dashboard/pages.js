@@ -10,12 +10,12 @@ import { OUTCOMES, STATES, describeStates, groupName, phaseBadge, stateLabel, st
 import { stream } from "./stream.js";
 
 const NO_ROLLOUTS = "No rollouts. Apply a ClusterScopeRollout to start one.";
-const ROLLOUT_SEARCH = "name, namespace, image or label=value";
+const ROLLOUT_SEARCH = "name, image or label=value";
 const PAGES = {
   rollouts: { heading: "Rollouts", noun: "rollout", search: ROLLOUT_SEARCH, empty: NO_ROLLOUTS, columns: rolloutColumns },
   matrix: { heading: "Versions", noun: "rollout", search: ROLLOUT_SEARCH, empty: NO_ROLLOUTS, columns: matrixColumns },
   clusters: { heading: "Clusters", noun: "cluster", search: "name or label=value", empty: "No clusters. Create a MemberCluster on the hub and start its agent.", columns: clusterColumns },
-  rollout: { heading: "Clusters", noun: "cluster", search: "name, image, message or label=value", empty: "No run includes a cluster yet.", columns: placementColumns },
+  rollout: { heading: "Clusters", noun: "cluster", search: "name, image or label=value", empty: "No run includes a cluster yet.", columns: placementColumns },
   cluster: { heading: "Rollouts on this cluster", noun: "rollout", search: "name, image or message", empty: "No rollout includes this cluster.", columns: placementColumns },
 };
 
@@ -130,7 +130,7 @@ function rolloutColumns() {
 }
 
 function progressCell({ counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
-  return [bar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(`${healthy} of ${total} healthy`, "message nowrap")];
+  return [bar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(`${healthy} of ${total} updated`, "message nowrap")];
 }
 
 function statusCell({ waitingOn, degraded, phase, stage, step, steps }) {
@@ -152,9 +152,8 @@ function matrixColumns({ items, group: grouping }) {
     }
   }
   values.sort((left, right) => !left - !right || (grouping === "stage" ? 0 : left.localeCompare(right, "en", { numeric: true })));
-  const target = (item) => group("div", "message", phaseBadge(item), item.version ? ` · ${item.version}` : "");
   return [
-    { title: "Rollout and target", sort: "name", cell: (item) => [nameLink("rollout", item.name), target(item)] },
+    { title: "Rollout", sort: "name", cell: (item) => [nameLink("rollout", item.name), phaseBadge(item)] },
     ...values.map((value) => ({ title: groupName(grouping, value), cell: (item) => matrixCell(item, grouping, value) })),
   ];
 }
@@ -169,7 +168,8 @@ function matrixCell({ name, groups }, grouping, value) {
   const versions = versionsIn(totals).map(([version, count]) => group("span", "message", element("span", version === "unknown" ? "" : "image", version), `\u00a0×${count}`));
   const stale = (states.unreachable ?? 0) + (states.unknown ?? 0);
   const summary = describeStates(states);
-  const content = [group("p", "", icon, ...versions), bar(states, total), line(stale ? `◌ ${stale} not reporting` : ""), element("span", "visually-hidden", summary)];
+  const progress = group("div", "cell-progress", icon, bar(states, total), stale ? line(`◌\u00a0${stale}`, "message nowrap") : "");
+  const content = [group("p", "", ...versions), progress, element("span", "visually-hidden", summary)];
   return withAttributes(link(viewLink({ rollout: name, group: grouping, value }), `cell tone-${tone}`, ...content), { title: summary });
 }
 
@@ -177,7 +177,9 @@ function matrixCell({ name, groups }, grouping, value) {
 
 function placementColumns({ rollout, items }) {
   // The rollout's status knows why a cluster waits, for example for a cordon or a claim.
-  const messageOf = ({ name, message }) => rollout?.clusters.find((cluster) => cluster.name === name)?.message ?? message;
+  const listed = new Map(rollout?.clusters.map(({ name, message }) => [name, message]));
+  // A healthy report of a cluster that is not updated describes an earlier run.
+  const messageOf = ({ name, state, outcome, message }) => listed.get(name) ?? (state === "pending" && outcome === "Healthy" ? "" : message);
   return [
     { title: rollout ? "Cluster" : "Rollout", sort: "name", cell: ({ name }) => nameLink(rollout ? "cluster" : "rollout", name) },
     { title: "State", sort: "state", cell: ({ state }) => stateLabel(state) },

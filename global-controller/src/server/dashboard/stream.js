@@ -24,7 +24,7 @@ let openedAt = 0;
 // The previous rows stay while only the query changes, so that the page does not flicker during a search.
 export function watch(path, query) {
   if (target?.path !== path) stream.page = null;
-  if (stream.error?.status !== 401) stream.error = null;
+  stream.error = null;
   target = { path, query: new URLSearchParams(query) };
   connect();
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::ClusterScopeRolloutStatus;
-use rollout_core::{Map, MemberInfo, Reachability};
+use rollout_core::{ConditionSummary, Map, MemberInfo, Reachability};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -197,8 +197,32 @@ impl Index {
         self.objects(visibility).iter().filter_map(|object| self.snapshot(object.metadata.uid.as_ref()?)).collect()
     }
 
-    pub fn rollouts(&mut self, visibility: &Visibility) -> Vec<Arc<RolloutView>> {
-        self.objects(visibility).iter().filter_map(|object| self.view_of(object)).collect()
+    /// Returns the visible rollouts. After `time_limit`, uses the status on the hub where it is current, and leaves
+    /// computing it to a later refresh. A follower may have no summary cached when the first viewer arrives.
+    pub fn rollouts(&mut self, visibility: &Visibility, time_limit: Duration) -> Vec<Arc<RolloutView>> {
+        let (started, objects) = (Instant::now(), self.objects(visibility));
+        let is_hub_fresh = self.caches.hub.read().is_fresh(started);
+        let views = objects.iter().filter_map(|object| {
+            let published =
+                object.status.as_ref().filter(|status| object.metadata.generation == Some(status.observed_generation));
+            let Some(status) = published.filter(|_| is_hub_fresh && started.elapsed() >= time_limit) else {
+                return self.view_of(object);
+            };
+            self.resync_at = started;
+            Some(self.build_view(object, status, &[]))
+        });
+        views.collect()
+    }
+
+    fn build_view(
+        &self,
+        object: &HubRollout,
+        status: &ClusterScopeRolloutStatus,
+        conditions: &[ConditionSummary],
+    ) -> Arc<RolloutView> {
+        let mirror = self.caches.mirror.read();
+        let run = object.metadata.uid.as_ref().and_then(|uid| mirror.rollout(uid)?.state.run());
+        Arc::new(RolloutView::of(object, run, status.clone(), conditions))
     }
 
     pub fn rollout(&mut self, name: &str) -> Option<Arc<RolloutView>> {
@@ -220,10 +244,7 @@ impl Index {
             return Some(Arc::clone(&cached.view));
         }
         let conditions = summary.as_ref().map_or(&[][..], |summary| &summary.conditions);
-        let mirror = self.caches.mirror.read();
-        let run = mirror.rollout(uid).and_then(|stored| stored.state.run());
-        let view = Arc::new(RolloutView::of(object, run, status.clone(), conditions));
-        drop(mirror);
+        let view = self.build_view(object, status, conditions);
         let cached = CachedRollout {
             view: Arc::clone(&view),
             status: status.clone(),

@@ -1,5 +1,7 @@
 //! Builds the JSON of each page. Every page has one table, and contains only what its user may see.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::index::{Fleet, Index};
@@ -8,6 +10,8 @@ use super::query::{Grouping, PageKind, PageQuery, PageRequest, ROW_LIMITS, Table
 
 /// Default and maximum number of rollouts in the matrix. Each one that changed costs a pass over its members.
 const MATRIX_LIMITS: (usize, usize) = (25, 25);
+/// Time that a list spends on computing statuses. Short enough for a first view within 1s.
+const STATUS_TIME_LIMIT: Duration = Duration::from_millis(150);
 
 pub(super) struct Page {
     pub body: Value,
@@ -38,12 +42,12 @@ pub(super) fn render(index: &mut Index, request: &PageRequest) -> Result<Page, N
 }
 
 fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
-    let table = Table::select(index.rollouts(visibility), query, ROW_LIMITS);
+    let table = Table::select(index.rollouts(visibility, STATUS_TIME_LIMIT), query, ROW_LIMITS);
     Page { body: table.to_json(|view| view.to_list_item()), members: Vec::new() }
 }
 
 fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
-    let rollouts = index.rollouts(visibility);
+    let rollouts = index.rollouts(visibility, STATUS_TIME_LIMIT);
     let staged = rollouts.iter().filter(|view| !view.stages.is_empty()).count();
     let grouping = select_grouping(query, fleet, staged * 2 > rollouts.len());
     let mut body = Table::select(rollouts, query, MATRIX_LIMITS).to_json(|view| {

@@ -10,7 +10,7 @@ use rollout_core::{MemberInfo, MemberPhase};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{Grouping, Row, Sort, State, label_text, natural_key};
+use super::query::{Grouping, Row, Sort, State, label_text, natural_order};
 use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error, version_of};
 use crate::cache::Snapshot;
 
@@ -160,7 +160,7 @@ impl Row for Placement<'_> {
     }
 
     fn compare(&self, other: &Self, _: Sort) -> Ordering {
-        self.version.as_deref().map(natural_key).cmp(&other.version.as_deref().map(natural_key))
+        natural_order(self.version.as_deref().unwrap_or(""), other.version.as_deref().unwrap_or(""))
     }
 }
 
@@ -185,7 +185,7 @@ pub(super) fn group_totals(snapshot: &Snapshot, grouping: &Grouping) -> Vec<Grou
     let run = snapshot.state.run().filter(|_| *grouping == Grouping::Stage);
     let position = |value: &str| run?.stages.iter().position(|stage| stage.name == value);
     let mut groups: Vec<_> = groups.into_iter().collect();
-    groups.sort_by_key(|&(value, _)| (position(value), natural_key(value)));
+    groups.sort_by(|(left, _), (right, _)| position(left).cmp(&position(right)).then(natural_order(left, right)));
     let totals = groups.into_iter().map(|(value, (states, versions))| {
         let mut versions: Vec<_> = versions.into_iter().collect();
         versions.sort_by_key(|(_, count)| Reverse(*count));

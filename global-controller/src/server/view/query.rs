@@ -149,9 +149,14 @@ pub(super) trait Row {
     fn compare(&self, other: &Self, sort: Sort) -> Ordering;
 }
 
-/// Returns a sort key that puts `store-9` before `store-10`.
-pub(super) fn natural_key(name: &str) -> (&str, usize, &str) {
-    (name.trim_end_matches(|character: char| character.is_ascii_digit()), name.len(), name)
+/// Compares numbers within the texts by value, so that `v1.9.0` comes before `v1.10.0`.
+pub(super) fn natural_order(left: &str, right: &str) -> Ordering {
+    fn parts(text: &str) -> impl Iterator<Item = (u8, usize, &[u8])> {
+        let parts = text.as_bytes().chunk_by(|left, right| left.is_ascii_digit() && right.is_ascii_digit());
+        parts
+            .map(|part| (part.first().copied().filter(|byte| !byte.is_ascii_digit()).unwrap_or(b'0'), part.len(), part))
+    }
+    parts(left).cmp(parts(right))
 }
 
 /// One page of a table.
@@ -180,7 +185,7 @@ impl<R: Row> Table<R> {
                 Sort::Name => Ordering::Equal,
                 sort => left.compare(right, sort),
             };
-            order.then_with(|| natural_key(left.name()).cmp(&natural_key(right.name())))
+            order.then_with(|| natural_order(left.name(), right.name()))
         });
         if query.reverse {
             rows.reverse();

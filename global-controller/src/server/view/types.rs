@@ -14,7 +14,7 @@ use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, Run}
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{Row, Sort, State, label_text, natural_key};
+use super::query::{Row, Sort, State, label_text, natural_order};
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
 use crate::server::auth::visibility::Visibility;
@@ -99,7 +99,7 @@ impl RolloutView {
             name: object.name_any(),
             labels: object.labels().clone(),
             state: rollout_state(&status, conditions),
-            degraded: find_true(conditions, "Degraded").map(|condition| condition.message.clone()),
+            degraded: message_if_true(&status, conditions, "Degraded").cloned(),
             version: tags.or_else(|| Some(status.revision.as_ref()?.short().to_owned())),
             uid: object.metadata.uid.clone().unwrap_or_default(),
             phase: status.phase,
@@ -156,13 +156,22 @@ impl RolloutView {
     }
 }
 
-fn find_true<'a>(conditions: &'a [ConditionSummary], kind: &str) -> Option<&'a ConditionSummary> {
-    conditions.iter().find(|condition| condition.kind == kind && condition.status == Some(true))
+/// Returns the message of a true condition. A status from the hub contains its conditions, and a summary lists them apart.
+fn message_if_true<'a>(
+    status: &'a ClusterScopeRolloutStatus,
+    conditions: &'a [ConditionSummary],
+    kind: &str,
+) -> Option<&'a String> {
+    let computed = conditions.iter().find(|one| one.kind == kind && one.status == Some(true));
+    let published = status.conditions.iter().find(|one| one.type_ == kind && one.status == "True");
+    computed.map(|one| &one.message).or(published.map(|one| &one.message))
 }
 
 fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> State {
     match status.phase {
-        _ if ["Stalled", "Degraded"].iter().any(|kind| find_true(conditions, kind).is_some()) => State::Attention,
+        _ if ["Stalled", "Degraded"].iter().any(|kind| message_if_true(status, conditions, kind).is_some()) => {
+            State::Attention
+        }
         _ if status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval") => State::Approval,
         Some(Phase::Holding | Phase::RollingBack | Phase::RolledBack | Phase::Failed) => State::Attention,
         Some(Phase::Progressing | Phase::Verifying) => State::Updating,
@@ -195,7 +204,7 @@ impl Row for Arc<RolloutView> {
         match sort {
             Sort::Progress => progress(self).total_cmp(&progress(other)),
             Sort::Started => other.started_at.cmp(&self.started_at),
-            _ => self.version.as_deref().map(natural_key).cmp(&other.version.as_deref().map(natural_key)),
+            _ => natural_order(self.version.as_deref().unwrap_or(""), other.version.as_deref().unwrap_or("")),
         }
     }
 }

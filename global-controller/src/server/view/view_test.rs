@@ -133,6 +133,29 @@ fn rollouts_are_searched_sorted_and_paged_with_attention_first() {
 }
 
 #[test]
+fn list_that_runs_out_of_time_uses_the_hub_status_until_the_next_refresh() {
+    for (observed_generation, first_state) in [(2, State::Paused), (1, State::Pending)] {
+        let caches = caches(&member_names(1));
+        let metadata = json!({"name": "checkout", "uid": "u", "resourceVersion": "1", "generation": 2});
+        let status = crds::ClusterScopeRolloutStatus {
+            observed_generation,
+            phase: Some(crds::Phase::Paused),
+            ..Default::default()
+        };
+        let object = json!({"metadata": metadata, "spec": spec("checkout", "m000"), "status": status});
+        let rollout = HubRollout::read(&RawObject::from_json(&object.to_string()).unwrap()).unwrap();
+        caches.hub.update(|hub| hub.put(rollout.validated()));
+        let mut index = Index::new(caches);
+        let [first, second] = [Duration::ZERO, Duration::MAX].map(|limit| {
+            index.apply_changes();
+            (index.generation_of(&PageKind::Rollouts), index.rollouts(&Visibility::All, limit)[0].state)
+        });
+        assert_eq!([first.1, second.1], [first_state, State::Pending]);
+        assert_eq!(first.0 == second.0, first.1 == second.1, "only an incomplete list is computed again");
+    }
+}
+
+#[test]
 fn rule_08_page_changes_when_an_awaited_member_joins() {
     let mut hub = TestHub::new();
     hub.apply("checkout", &spec("checkout", "latecomer"));
