@@ -22,7 +22,7 @@ struct TestHub {
 impl TestHub {
     fn new() -> Self {
         let caches = caches(&member_names(3));
-        caches.begin_term();
+        caches.liveness.lock().begin_term(Instant::now());
         let hub = Self { index: Index::new(Arc::clone(&caches)), caches, visibility: Visibility::All };
         for (member, region) in [("m000", "eu"), ("m001", "eu"), ("m002", "eu-north")] {
             hub.label(member, &json!({"region": region}));
