@@ -22,7 +22,7 @@ struct TestHub {
 impl TestHub {
     fn new() -> Self {
         let caches = caches(&member_names(3));
-        caches.begin_term();
+        caches.liveness.lock().begin_term(Instant::now());
         let hub = Self { index: Index::new(Arc::clone(&caches)), caches, visibility: Visibility::All };
         for (member, region) in [("m000", "eu"), ("m001", "eu"), ("m002", "eu-north")] {
             hub.label(member, &json!({"region": region}));
@@ -130,6 +130,29 @@ fn rollouts_are_searched_sorted_and_paged_with_attention_first() {
     let page = hub.page(PageKind::Rollouts, "state=attention&limit=9999");
     assert_eq!(json!([page["total"], page["limit"], page["states"]]), json!([1, 100, {"attention": 1, "pending": 3}]));
     assert!(page["items"][0]["waitingOn"].to_string().contains("spec.workload"), "{page}");
+}
+
+#[test]
+fn list_that_runs_out_of_time_uses_the_hub_status_until_the_next_refresh() {
+    for (observed_generation, first_state) in [(2, State::Paused), (1, State::Pending)] {
+        let caches = caches(&member_names(1));
+        let metadata = json!({"name": "checkout", "uid": "u", "resourceVersion": "1", "generation": 2});
+        let status = crds::ClusterScopeRolloutStatus {
+            observed_generation,
+            phase: Some(crds::Phase::Paused),
+            ..Default::default()
+        };
+        let object = json!({"metadata": metadata, "spec": spec("checkout", "m000"), "status": status});
+        let rollout = HubRollout::read(&RawObject::from_json(&object.to_string()).unwrap()).unwrap();
+        caches.hub.update(|hub| hub.put(rollout.validated()));
+        let mut index = Index::new(caches);
+        let [first, second] = [Duration::ZERO, Duration::MAX].map(|limit| {
+            index.apply_changes();
+            (index.generation_of(&PageKind::Rollouts), index.rollouts(&Visibility::All, limit)[0].state)
+        });
+        assert_eq!([first.1, second.1], [first_state, State::Pending]);
+        assert_eq!(first.0 == second.0, first.1 == second.1, "only an incomplete list is computed again");
+    }
 }
 
 #[test]
