@@ -64,6 +64,8 @@ const MAX_CHECK_AGE: Duration = Duration::from_millis(100);
 const MAX_COMMITS: usize = 4;
 /// The largest batch size. Such a decision takes a few milliseconds, for which the other rollouts wait.
 const MAX_BATCH_SIZE: usize = 250;
+/// The work that a changed member causes after the decision: its commit, its delivery and its report.
+const COST_PER_MEMBER: Duration = Duration::from_micros(100);
 /// A rollout without remaining work collects changes for this many times the duration of its last decision, so that a
 /// stream of reports cannot keep the loop busy.
 const DEBOUNCE_FACTOR: u32 = 8;
@@ -168,8 +170,7 @@ struct Driver<'a> {
 struct RolloutMemory {
     decider: Decider,
     recorder: Recorder,
-    /// The duration of the last decision.
-    cost: Duration,
+
     /// The time until which changes are collected.
     debounce_until: Option<Instant>,
     /// Whether a decision with the full batch size exceeded the size of a transaction.
@@ -304,7 +305,7 @@ impl<'a> Driver<'a> {
                 continue;
             }
             let priority = if self.caches.is_rolling_back(&uid) { Priority::Rollback } else { Priority::Normal };
-            self.queue.push(uid, priority, memory.map(|memory| memory.cost).unwrap_or_default());
+            self.queue.push(uid, priority);
         }
         self.metrics.queue_depth.set(i64::try_from(self.queue.len()).unwrap_or(i64::MAX));
     }
@@ -370,11 +371,12 @@ impl<'a> Driver<'a> {
         }
         if !self.is_managed(uid) {
             self.emitter.forget(uid);
+            self.queue.forget(uid);
             self.rollouts.remove(uid);
             return None;
         }
         self.emitter.catch_up(&self.caches.mirror, self.store, uid).await;
-        let started = std::time::Instant::now();
+        let (started, cpu_before) = (std::time::Instant::now(), clock::thread_cpu_time());
         let snapshot = self
             .caches
             .catch_panic(uid, || self.caches.snapshot(uid, members))
@@ -390,9 +392,10 @@ impl<'a> Driver<'a> {
             self.queue.wake_at(uid, to_instant(at, basis.now));
         }
         let (commit, memory) = (self.prepare_commit(uid), self.rollouts.get_mut(uid)?);
-        memory.cost = started.elapsed();
-        memory.debounce_until =
-            (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(memory.cost * DEBOUNCE_FACTOR));
+        let cost = clock::thread_cpu_time().saturating_sub(cpu_before);
+        self.queue
+            .charge(uid, cost + COST_PER_MEMBER * u32::try_from(decision.changed_members.len()).unwrap_or(u32::MAX));
+        memory.debounce_until = (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(cost * DEBOUNCE_FACTOR));
         let (number, is_changed) = (decision.state.header.decisions, basis.recorded_inputs.is_some());
 
         let archives =

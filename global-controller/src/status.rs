@@ -111,6 +111,8 @@ struct Publisher<'a> {
     metrics: &'a Metrics,
     client: Client,
     slots: Arc<WriteSlots>,
+    /// Separate slots for adding the finalizer to small rollouts, because their first decision waits for it.
+    finalizer_slots: Arc<WriteSlots>,
     tracker: ChangeTracker,
     pacer: Pacer,
     writes: FuturesUnordered<BoxFuture<'a, WriteResult>>,
@@ -130,6 +132,7 @@ impl<'a> Publisher<'a> {
             metrics,
             client,
             slots: Arc::default(),
+            finalizer_slots: Arc::default(),
             tracker: ChangeTracker::default(),
             pacer: Pacer::default(),
             writes: FuturesUnordered::new(),
@@ -220,8 +223,9 @@ impl<'a> Publisher<'a> {
             return;
         }
         self.in_flight.insert(object.clone(), false);
-        let (caches, metrics, client, slots) =
-            (self.caches, self.metrics, self.client.clone(), Arc::clone(&self.slots));
+        let needs_finalizer = matches!(&object, ObjectKey::Rollout(uid) if self.caches.hub.read().rollout_by_uid(uid).is_some_and(|rollout| !rollout.has_finalizer()));
+        let slots = if needs_finalizer && size == ObjectSize::Small { &self.finalizer_slots } else { &self.slots };
+        let (caches, metrics, client, slots) = (self.caches, self.metrics, self.client.clone(), Arc::clone(slots));
         let write = async move {
             let mut started = std::time::Instant::now();
             let write = async {

@@ -1,6 +1,5 @@
 //! Collections and message formatting.
 
 pub(crate) mod format;
-pub(crate) mod map;
 pub(crate) mod member_groups;
 pub(crate) mod short_list;

@@ -286,7 +286,7 @@ pub(crate) fn to_prometheus_result(result: QueryOutput) -> PrometheusResult {
 /// bug; it is logged and skipped.
 fn sample_ops(uid: &str, samples: &[(SampleKey, Sample)], obsolete: &[SampleKey]) -> Vec<Op> {
     let put = |(key, sample): &(SampleKey, Sample)| {
-        let put = records::put(keys::sample(uid, key), sample);
+        let put = records::put_compressed(keys::sample(uid, key), sample);
         put.inspect_err(|error| tracing::error!(uid, %error, "failed to encode a sample")).ok()
     };
     let delete = |key| Op::Delete { key: keys::sample(uid, key) };

@@ -269,13 +269,7 @@ impl Mirror {
                 self.rewind_evidence = value.and_then(|value| decode(key, value));
                 vec![Notification::Everything]
             }
-            Some(Key::Hub) => {
-                self.hub_record_revision = value.map(|_| revision);
-                let old = std::mem::replace(&mut self.hub_record, decode_value(key, value).unwrap_or_default());
-                // The marker advances with every new rollout, and is no input of a decision.
-                let is_same = (old.accepted, &old.restored) == (self.hub_record.accepted, &self.hub_record.restored);
-                if is_same { Vec::new() } else { vec![Notification::Everything] }
-            }
+            Some(Key::Hub) => self.apply_hub_record(key, value, revision),
             Some(Key::Header { uid }) => self.apply_header(key, uid, value, revision),
             Some(Key::Plan { uid }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
@@ -360,6 +354,14 @@ impl Mirror {
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
         }
+    }
+
+    fn apply_hub_record(&mut self, key: &str, value: Option<&[u8]>, revision: u64) -> Vec<Notification> {
+        self.hub_record_revision = value.map(|_| revision);
+        let old = std::mem::replace(&mut self.hub_record, decode_value(key, value).unwrap_or_default());
+        // The marker advances with every new rollout, and is no input of a decision.
+        let is_same = (old.accepted, &old.restored) == (self.hub_record.accepted, &self.hub_record.restored);
+        if is_same { Vec::new() } else { vec![Notification::Everything] }
     }
 
     fn apply_sample(&mut self, uid: &str, series: SampleKey, sample: Option<Sample>) -> Vec<Notification> {

@@ -24,3 +24,8 @@ pub(crate) fn now_millis() -> Millis {
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// Returns the CPU time that the calling thread has used. Unlike elapsed time, it does not depend on the node's load.
+pub(crate) fn thread_cpu_time() -> std::time::Duration {
+    nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Into::into).unwrap_or_default()
+}

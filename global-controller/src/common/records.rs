@@ -20,8 +20,9 @@ pub(crate) const ENROLLMENT_ANNOTATION: &str = "rollout.example.com/enrolled-at"
 
 /// The first byte of a compressed value, followed by the size and an LZ4 block. JSON never starts with it.
 const COMPRESSED: u8 = 0;
-/// The size from which [`put_compressed`] compresses. Smaller values stay readable with `etcdctl`.
-const MIN_COMPRESSED_BYTES: usize = 2048;
+/// Typical records, which let LZ4 compress the field names of a single one. This is part of the stored format: another
+/// dictionary needs another first byte.
+const DICTIONARY: &[u8] = include_bytes!("records.dictionary");
 /// The maximum number of claims that a decision record lists. A decision can take thousands.
 const MAX_LISTED_CLAIMS: usize = 20;
 
@@ -400,20 +401,22 @@ pub(crate) fn put<T: Serialize>(key: String, value: &T) -> Result<Op, serde_json
     Ok(Op::Put { key, value: Bytes::from(serde_json::to_vec(value)?) })
 }
 
-/// Like [`put`], for a record that grows with the fleet. [`decode`] reads both forms.
+/// Like [`put`], for records whose size or number grows with the fleet. [`decode`] reads both forms.
 pub(crate) fn put_compressed<T: Serialize>(key: String, value: &T) -> Result<Op, serde_json::Error> {
-    let mut value = serde_json::to_vec(value)?;
-    if value.len() >= MIN_COMPRESSED_BYTES {
-        value = [&[COMPRESSED], lz4_flex::block::compress_prepend_size(&value).as_slice()].concat();
-    }
-    Ok(Op::Put { key, value: value.into() })
+    Ok(Op::Put { key, value: compress(value)? })
+}
+
+/// Returns the compressed JSON of a value.
+pub(crate) fn compress<T: Serialize>(value: &T) -> Result<Bytes, serde_json::Error> {
+    let block = lz4_flex::block::compress_prepend_size_with_dict(&serde_json::to_vec(value)?, DICTIONARY);
+    Ok([&[COMPRESSED], block.as_slice()].concat().into())
 }
 
 /// Returns the JSON of a stored value. A damaged value is returned unchanged, so that parsing it fails.
 pub(crate) fn to_json(value: &[u8]) -> Cow<'_, [u8]> {
     let block = value.strip_prefix(&[COMPRESSED]);
     block
-        .and_then(|block| lz4_flex::block::decompress_size_prepended(block).ok())
+        .and_then(|block| lz4_flex::block::decompress_size_prepended_with_dict(block, DICTIONARY).ok())
         .map_or(Cow::Borrowed(value), Cow::Owned)
 }
 

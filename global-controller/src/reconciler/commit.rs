@@ -199,7 +199,7 @@ impl Commit<'_> {
         for member in &decision.changed_members {
             let key = keys::member(&self.uid, member);
             operations.push(match state.members.get(member) {
-                Some(record) => put(key, record)?,
+                Some(record) => put_compressed(key, record)?,
                 None => Op::Delete { key },
             });
         }
@@ -298,7 +298,7 @@ impl Commit<'_> {
         // The generation of the assignment fence is the store revision of this transaction, filled in on read.
         let fence = Fence { epoch: self.epoch, generation: 0 };
         let spec = RolloutAssignmentSpec { fence, ..spec.clone() };
-        Ok(put(keys::assignment(member, &spec.rollout.name), &spec)?)
+        Ok(put_compressed(keys::assignment(member, &spec.rollout.name), &spec)?)
     }
 
     /// Returns the operations that delete a member's assignment and report. Skips keys that a recreated rollout of the

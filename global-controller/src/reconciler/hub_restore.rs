@@ -10,16 +10,17 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use rollout_core::{HubInfo, Map, MemberInfo, detect_hub_restore, is_missing};
 use store::TxnOutcome;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::commit::hub_record_condition;
 use super::hub_marker::{advance_marker, read_marker};
 use super::{Driver, RETRY_DELAY};
+use crate::cache::bus::Notification;
 use crate::common::records::{HubMarker, HubRecord, HubRestore, put};
 use crate::common::{clock, keys};
 
-/// Minimum interval between two attempts to advance the marker. Each delays decisions, and users
-/// control how often rollouts are created.
+/// Minimum interval between two attempts to advance the marker. Users control how often rollouts are created.
 const MARKER_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of failed reads of the marker for which decisions wait. A longer wait would block every rollback.
 const MAX_BLOCKING_READS: u32 = 5;
@@ -31,6 +32,8 @@ pub(super) struct MarkerChecks {
     pub(super) missing: BTreeMap<String, String>,
     /// The UIDs of the rollouts that existed when the marker was last advanced.
     covered: BTreeSet<String>,
+    /// The write of the marker that is in progress, and the UIDs that it covers. Decisions do not wait for the hub.
+    pub(super) advancing: Option<(oneshot::Receiver<Result<HubMarker>>, BTreeSet<String>)>,
     /// The end of the last attempt to advance the marker, or of the last failed read.
     attempted_at: Option<Instant>,
     /// The number of consecutive failed reads.
@@ -158,7 +161,11 @@ impl Driver<'_> {
     /// written first, so the store is never ahead of an intact hub.
     async fn cover_new_rollouts(&mut self) -> Result<()> {
         let checks = &mut self.marker_checks;
-        if checks.attempted_at.is_some_and(|at| at.elapsed() < MARKER_INTERVAL) {
+        if let Some((result, uids)) = checks.advancing.take_if(|(result, _)| !result.is_empty()) {
+            checks.attempted_at = Some(Instant::now());
+            return self.store_marker(result.await??, uids).await;
+        }
+        if checks.advancing.is_some() || checks.attempted_at.is_some_and(|at| at.elapsed() < MARKER_INTERVAL) {
             return Ok(());
         }
         let uids: BTreeSet<String> = {
@@ -168,10 +175,20 @@ impl Driver<'_> {
             }
             mirror.rollout_uids().cloned().collect()
         };
-        // A slow hub can use up the whole interval, which would leave no time for decisions between two attempts.
-        let advanced = advance_marker(&self.epoch_store).await;
-        checks.attempted_at = Some(Instant::now());
-        let marker = advanced?;
+        let (sender, result) = oneshot::channel();
+        let (hub, bus, uid) =
+            (self.epoch_store.clone(), self.caches.bus.clone(), uids.first().cloned().unwrap_or_default());
+        tokio::spawn(async move {
+            if sender.send(advance_marker(&hub).await).is_ok() {
+                // Any notification wakes the driver.
+                bus.send(Notification::Rollout { uid });
+            }
+        });
+        checks.advancing = Some((result, uids));
+        Ok(())
+    }
+
+    async fn store_marker(&mut self, marker: HubMarker, uids: BTreeSet<String>) -> Result<()> {
         let outcome = self.update_hub_record(|record| record.marker = Some(marker)).await?;
         if !matches!(outcome, TxnOutcome::Committed { .. }) {
             bail!("the marker was not stored: {outcome:?}");

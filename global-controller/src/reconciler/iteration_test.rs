@@ -53,6 +53,10 @@ async fn reconcile_with_hub(replica: &TestReplica, hub: HubEpochStore) {
     let reconciling = async {
         while std::mem::replace(&mut revision, replica.revision().await) != revision {
             reconcile_once(&mut driver).await;
+            while driver.marker_checks.advancing.is_some() {
+                tokio::task::yield_now().await;
+                driver.checked_member_facts().await;
+            }
         }
     };
     with_timeout(Box::pin(reconciling)).await;

@@ -1,8 +1,8 @@
 //! The order in which rollouts are reconciled: rollbacks first, and otherwise an equal share of time (rule 62).
 //!
-//! This is self-clocked fair queuing (Golestani, 1994). A queued rollout gets a virtual finish time, which is the virtual
-//! clock plus the cost of its last decision. The earliest goes first, so a cheap decision overtakes expensive ones, and
-//! every turn moves the clock toward those that wait.
+//! This is start-time fair queuing (Goyal et al., 1996). Each rollout has a virtual time, which its decisions advance by
+//! their cost, and the rollout with the earliest goes first. A rollout that was idle starts slightly before the others, so
+//! that a few cheap decisions overtake a backlog of expensive ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,8 +11,10 @@ use tokio::time::Instant;
 
 /// One in this many turns ignores priority, so that continuous rollbacks cannot starve other rollouts.
 const FAIR_TURN_INTERVAL: u64 = 8;
-/// The least that a turn advances the virtual clock.
-const MIN_COST: Duration = Duration::from_micros(100);
+/// How far a rollback can move a rollout behind the others: a few turns.
+const MAX_DEBT: Duration = Duration::from_millis(100);
+/// How far an idle rollout starts before the busy ones: enough for all decisions of a run on a few members.
+const IDLE_CREDIT: Duration = Duration::from_millis(10);
 
 /// The scheduling class of a rollout, in descending order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,27 +26,48 @@ pub(super) enum Priority {
 /// The rollouts that need a decision now or later, by UID.
 #[derive(Default)]
 pub(super) struct WorkQueue {
-    /// The priority and the virtual finish time of each queued rollout.
+    /// The priority and the virtual time of each queued rollout.
     queued: BTreeMap<String, (Priority, Duration)>,
     timers: BTreeMap<String, Instant>,
+    /// The virtual time of each rollout after its last turn.
+    times: BTreeMap<String, Duration>,
+    /// The latest virtual time at which a turn without priority has started.
     clock: Duration,
     turns: u64,
 }
 
 impl WorkQueue {
-    /// Queues a rollout whose next decision is expected to take `cost`. A queued rollout keeps its place.
-    pub fn push(&mut self, uid: String, priority: Priority, cost: Duration) {
-        self.queued.entry(uid).or_insert((priority, self.clock + cost.max(MIN_COST))).0 = priority;
+    /// Queues a rollout. A queued rollout keeps its place.
+    pub fn push(&mut self, uid: String, priority: Priority) {
+        let time = self.times.get(&uid).copied().unwrap_or_default().max(self.clock.saturating_sub(IDLE_CREDIT));
+        self.queued.entry(uid).or_insert((priority, time)).0 = priority;
+    }
+
+    /// Adds the cost of a turn to the rollout's virtual time.
+    pub fn charge(&mut self, uid: &str, cost: Duration) {
+        if let Some(time) = self.times.get_mut(uid) {
+            *time += cost;
+        }
+    }
+
+    /// Drops the virtual time of a deleted rollout.
+    pub fn forget(&mut self, uid: &str) {
+        self.times.remove(uid);
     }
 
     /// Removes the next rollout that `is_ready`, and cancels its timer.
     pub fn pop(&mut self, is_ready: impl Fn(&str) -> bool) -> Option<String> {
         let is_fair_turn = (self.turns + 1).is_multiple_of(FAIR_TURN_INTERVAL);
         let ready = self.queued.iter().filter(|(uid, _)| is_ready(uid));
-        let (uid, (_, finish)) =
-            ready.min_by_key(|(_, (priority, finish))| ((!is_fair_turn).then_some(*priority), *finish))?;
+        let (uid, &(priority, time)) =
+            ready.min_by_key(|(_, (priority, time))| ((!is_fair_turn).then_some(*priority), *time))?;
         let uid = uid.clone();
-        (self.clock, self.turns) = (self.clock.max(*finish), self.turns + 1);
+        self.turns += 1;
+        if priority == Priority::Normal {
+            self.clock = self.clock.max(time);
+        }
+        // A rollback runs ahead of the clock. That must not delay the fix that follows it.
+        self.times.insert(uid.clone(), time.min(self.clock + MAX_DEBT));
         self.queued.remove(&uid);
         self.timers.remove(&uid);
         Some(uid)
@@ -77,32 +100,35 @@ mod tests {
 
     const LARGE: Duration = Duration::from_millis(5);
 
-    /// Returns the turns of 100 large rollouts and one other, all of which always have more work.
+    /// Returns the turns of 100 large rollouts after one other has arrived. All of them always have more work.
     fn turns(priority: Priority, cost: Duration, count: usize) -> Vec<String> {
         let mut queue = WorkQueue::default();
-        (0..100).for_each(|number| queue.push(format!("large-{number}"), Priority::Normal, LARGE));
-        queue.push("other".to_owned(), priority, cost);
-        let turn = |_| {
+        (0..100).for_each(|number| queue.push(format!("large-{number}"), Priority::Normal));
+        let turn = |turn| {
+            if turn == 104 {
+                queue.push("other".to_owned(), priority);
+            }
             let uid = queue.pop(|_| true).unwrap();
             let (priority, cost) = if uid == "other" { (priority, cost) } else { (Priority::Normal, LARGE) };
-            queue.push(uid.clone(), priority, cost);
+            queue.charge(&uid, cost);
+            queue.push(uid.clone(), priority);
             uid
         };
-        (0..count).map(turn).collect()
+        (0..104 + count).map(turn).collect::<Vec<_>>().split_off(104)
     }
 
     #[test]
     fn rule_62_rollbacks_and_small_rollouts_go_first_but_starve_nothing() {
-        for (priority, cost) in [(Priority::Rollback, LARGE), (Priority::Normal, Duration::ZERO)] {
+        for (priority, cost) in [(Priority::Rollback, LARGE), (Priority::Normal, Duration::from_micros(200))] {
             assert_eq!(turns(priority, cost, 7), ["other"; 7]);
-            assert_eq!(turns(priority, cost, 800).into_iter().collect::<BTreeSet<_>>().len(), 101);
+            assert_eq!(turns(priority, cost, 2000).into_iter().collect::<BTreeSet<_>>().len(), 101);
         }
     }
 
     #[test]
     fn rollout_that_is_not_ready_stays_queued() {
         let mut queue = WorkQueue::default();
-        queue.push("a".to_owned(), Priority::Rollback, LARGE);
+        queue.push("a".to_owned(), Priority::Rollback);
         assert_eq!(queue.pop(|_| false), None);
         assert_eq!(queue.pop(|_| true).as_deref(), Some("a"));
     }

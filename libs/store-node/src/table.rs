@@ -1,11 +1,10 @@
 //! The state machine: an in-memory key-value table that only committed transactions modify.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{RwLock, RwLockReadGuard};
+use persistent_map::Map;
 
 use crate::membership::Membership;
 use crate::txn::{Changes, KeyChange, KeyValue, Op, Precondition, Txn, TxnOutcome, VersionedValue};
@@ -61,7 +60,7 @@ pub trait StateMachine {
 /// Keys, values and revisions in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    keys: BTreeMap<Arc<str>, VersionedValue>,
+    keys: Map<VersionedValue, Box<str>>,
     revision: u64,
     epoch: u64,
     applied: Position,
@@ -77,7 +76,7 @@ impl Table {
     /// Creates an empty table from a snapshot header, to be filled with [`Table::load`].
     pub fn with_header(meta: SnapshotMeta, revision: u64, epoch: u64) -> Self {
         let SnapshotMeta { position, membership } = meta;
-        Self { keys: BTreeMap::new(), revision, epoch, applied: position, membership }
+        Self { keys: Map::new(), revision, epoch, applied: position, membership }
     }
 
     /// Inserts a key from a snapshot.
@@ -128,12 +127,11 @@ impl Table {
 
     /// Returns up to `limit` keys with `prefix` that sort after `after`, and whether more follow.
     pub fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> (Vec<KeyValue>, bool) {
-        let start = match after {
-            Some(after) if after >= prefix => Bound::Excluded(after),
-            _ => Bound::Included(prefix),
-        };
-        let mut matching =
-            self.keys.range::<str, _>((start, Bound::Unbounded)).take_while(|(key, _)| key.starts_with(prefix));
+        let later = self
+            .keys
+            .iter_from(after.unwrap_or_default().max(prefix))
+            .skip_while(|(key, _)| Some(key.as_ref()) == after);
+        let mut matching = later.take_while(|(key, _)| key.starts_with(prefix));
         let items = matching.by_ref().take(limit).map(|(key, found)| KeyValue {
             key: key.to_string(),
             value: found.value.clone(),
@@ -183,7 +181,7 @@ impl Table {
                     changes.push(KeyChange { key: key.clone(), value: Some(value) });
                 }
                 Op::Delete { key } => {
-                    if self.keys.remove(key.as_str()).is_some() {
+                    if self.keys.remove(key.as_str()) {
                         changes.push(KeyChange { key: key.clone(), value: None });
                     }
                 }

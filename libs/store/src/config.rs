@@ -87,8 +87,7 @@ pub struct Tuning {
 }
 
 impl Default for Tuning {
-    /// At 1,000 writes per second a watcher can lag by 20 seconds, within 64 MiB. The watch history is most of a busy
-    /// store's memory.
+    /// At 1,000 writes per second a watcher can lag by 20 seconds, within 64 MiB.
     fn default() -> Self {
         Self {
             snapshots: SnapshotPolicy::default(),

@@ -28,7 +28,7 @@ pub(crate) async fn follow(mirror: Arc<SharedMirror>, store: Store) {
             }
         };
         mirror.replace(std::mem::take(&mut loaded.mirror));
-        if !apply_watch_events(&mirror, &store, &loaded).await {
+        if !apply_watch_events(&mirror, loaded).await {
             return;
         }
         tracing::warn!("the mirror fell behind the store's watch history; reloading");
@@ -51,7 +51,8 @@ pub(crate) async fn catch_up(mirror: &SharedMirror, store: &Store) {
 /// The result of the initial paged read. It is not a snapshot: each key reflects the revision of its own page.
 struct InitialLoad {
     mirror: Mirror,
-    first_revision: u64,
+    /// The changes since the first page. The watch starts with that page, so that the store retains them during the load.
+    events: Option<store::Watch>,
     /// The (last key, store revision) of each page. The key is `None` for the last page, which has no upper bound.
     pages: Vec<(Option<String>, u64)>,
 }
@@ -61,10 +62,13 @@ impl InitialLoad {
     fn covers(&self, key: &str, revision: u64) -> bool {
         // Always reapply a plan record. The initial load dropped it if the rollout's header, read on an earlier page,
         // had no run yet.
-        if matches!(keys::Key::parse(key), Some(keys::Key::Plan { .. })) {
+        if self.pages.last().is_some_and(|(_, read_at)| *read_at < revision)
+            || matches!(keys::Key::parse(key), Some(keys::Key::Plan { .. }))
+        {
             return false;
         }
-        let page = self.pages.iter().find(|(last, _)| last.as_deref().is_none_or(|last| key <= last));
+        let page =
+            self.pages.get(self.pages.partition_point(|(last, _)| last.as_deref().is_some_and(|last| last < key)));
         page.is_some_and(|(_, read_at)| revision <= *read_at)
     }
 }
@@ -72,12 +76,12 @@ impl InitialLoad {
 /// Reads everything except decisions and the journal, which are large and not needed here. The page that reaches them
 /// still contains some, which are discarded.
 async fn load_mirror(store: &Store) -> Result<InitialLoad, ReadError> {
-    let mut loaded = InitialLoad { mirror: Mirror::default(), first_revision: 0, pages: Vec::new() };
+    let mut loaded = InitialLoad { mirror: Mirror::default(), events: None, pages: Vec::new() };
     let mut after: Option<String> = None;
     loop {
         let page = store.range("", after.as_deref(), PAGE_SIZE).await?;
         if loaded.pages.is_empty() {
-            loaded.first_revision = page.revision;
+            (loaded.mirror.revision, loaded.events) = (page.revision, Some(store.watch("", page.revision)));
         }
         after = page.items.last().map(|item| keys::skip_history(item.key.clone()));
         loaded.pages.push((after.clone().filter(|_| page.more), page.revision));
@@ -87,21 +91,21 @@ async fn load_mirror(store: &Store) -> Result<InitialLoad, ReadError> {
         }
         loaded.mirror.consistent_from = page.revision;
         if !page.more {
-            loaded.mirror.revision = loaded.first_revision;
             return Ok(loaded);
         }
     }
 }
 
 /// Applies store changes to the mirror. Returns true if changes were missed, or false if the store was closed.
-async fn apply_watch_events(mirror: &SharedMirror, store: &Store, loaded: &InitialLoad) -> bool {
-    let mut events = store.watch("", loaded.first_revision);
+async fn apply_watch_events(mirror: &SharedMirror, mut loaded: InitialLoad) -> bool {
+    let Some(mut events) = loaded.events.take() else { return true };
     while let Some(event) = events.next().await {
         match event {
             WatchEvent::Changes { revision, changes } => {
                 let unapplied_changes: Vec<_> =
                     changes.into_iter().filter(|change| !loaded.covers(&change.key, revision)).collect();
                 mirror.apply(&unapplied_changes, revision);
+                tokio::task::consume_budget().await;
             }
             WatchEvent::Progress { revision } => mirror.apply(&[], revision),
             WatchEvent::Resync { .. } => return true,

@@ -96,7 +96,7 @@ async fn store_report(ingest: &IngestState, writer: &Arc<BatchWriter>, report: R
         let assignment_key = keys::assignment(&report.member, &report.rollout);
         let preconditions =
             [report_unchanged, Precondition::AtRevision { key: assignment_key, revision: assigned_revision }];
-        let value = serde_json::to_vec(&report)?.into();
+        let value = crate::common::records::compress(&report)?;
         fault::crash_point(fault::Stage::Observe);
         if writer.write(Write { key, value, preconditions }).await? {
             metrics.reports.inc();

@@ -39,6 +39,8 @@ pub(super) struct Index {
     changes: Subscription,
     tracker: ChangeTracker,
     resync_at: Instant,
+    /// Whether a list has used statuses from the hub, which the next refresh replaces.
+    has_deferred_rows: bool,
     /// Increases with every batch of changes.
     generation: u64,
     /// The generation in which a member last changed.
@@ -112,6 +114,7 @@ impl Index {
             caches,
             members: Map::new(),
             resync_at: Instant::now(),
+            has_deferred_rows: false,
             generation: 0,
             members_changed_in: 0,
             rollouts: HashMap::new(),
@@ -123,7 +126,7 @@ impl Index {
     /// Drops the results that the changes since the last call affect.
     pub fn apply_changes(&mut self) {
         let (dirty, now) = (self.changes.take_dirty(), Instant::now());
-        if dirty == DirtySet::default() && now < self.resync_at {
+        if !std::mem::take(&mut self.has_deferred_rows) && dirty == DirtySet::default() && now < self.resync_at {
             return;
         }
         if self.resync_at <= now {
@@ -213,7 +216,7 @@ impl Index {
             let Some(status) = published.filter(|_| is_hub_fresh && started.elapsed() >= time_limit) else {
                 return self.view_of(object);
             };
-            self.resync_at = started;
+            self.has_deferred_rows = true;
             Some(self.build_view(object, status, &[]))
         });
         views.collect()
@@ -245,7 +248,9 @@ impl Index {
         let unpublished = ClusterScopeRolloutStatus::default();
         let status = summary.as_ref().map(|summary| &summary.status).or(object.status.as_ref()).unwrap_or(&unpublished);
         let conditions = summary.as_ref().map_or(&[][..], |summary| &summary.conditions);
-let view = self.build_view(object, status, conditions); let cached = CachedRollout { view: Arc::clone(&view), built_in: generation };self.rollouts.insert(uid.clone(), cached);
+        let view = self.build_view(object, status, conditions);
+        let cached = CachedRollout { view: Arc::clone(&view), built_in: generation };
+        self.rollouts.insert(uid.clone(), cached);
         Some(view)
     }
 

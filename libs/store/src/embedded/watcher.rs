@@ -1,6 +1,7 @@
 //! Watches on a replica: deliver whole revisions in order, or a resync event if the history was compacted.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::stream;
 use tokio::sync::watch;
@@ -18,13 +19,22 @@ struct Cursor {
     closed: CancellationToken,
     prefix: String,
     position: u64,
+    retained_after: Arc<AtomicU64>,
     reported_revision: Option<u64>,
 }
 
 /// Starts a watch on a replica's history for changes under `prefix` after revision `from`.
 pub(crate) fn from_history(history: Arc<History>, closed: CancellationToken, prefix: &str, from: u64) -> Watch {
     let latest = history.subscribe();
-    let cursor = Cursor { history, latest, closed, prefix: prefix.to_owned(), position: from, reported_revision: None };
+    let cursor = Cursor {
+        retained_after: history.retain_after(from),
+        history,
+        latest,
+        closed,
+        prefix: prefix.to_owned(),
+        position: from,
+        reported_revision: None,
+    };
     Box::pin(stream::unfold(cursor, |mut cursor| async move {
         let event = cursor.next().await?;
         Some((event, cursor))
@@ -35,6 +45,7 @@ impl Cursor {
     async fn next(&mut self) -> Option<WatchEvent> {
         loop {
             self.latest.mark_unchanged();
+            self.retained_after.store(self.position, Ordering::Relaxed);
             match self.history.scan_after(self.position, &self.prefix) {
                 HistoryScan::Compacted { latest } => {
                     (self.position, self.reported_revision) = (latest, Some(latest));

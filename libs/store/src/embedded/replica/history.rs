@@ -2,13 +2,17 @@
 //! queue of its own.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use store_node::{Changes, KeyChange};
 use tokio::sync::watch;
 
 /// Maximum revisions scanned per lock acquisition.
 const SCAN_REVISIONS: usize = 4096;
+/// The bytes that are retained even if every watcher has read them, so that a watch can start at a recent revision.
+const MIN_BYTES: usize = 4 * 1024 * 1024;
 
 #[derive(Debug)]
 struct Ring {
@@ -25,6 +29,8 @@ struct Ring {
 pub(crate) struct History {
     ring: RwLock<Ring>,
     latest: watch::Sender<u64>,
+    /// The position of each watcher.
+    positions: Mutex<Vec<Weak<AtomicU64>>>,
     max_revisions: usize,
     max_bytes: usize,
 }
@@ -43,7 +49,13 @@ pub(crate) enum HistoryScan {
 impl History {
     pub(crate) fn new(max_revisions: usize, max_bytes: usize) -> Self {
         let ring = Ring { items: VecDeque::new(), bytes: 0, floor: 0, latest: 0 };
-        Self { ring: RwLock::new(ring), latest: watch::Sender::new(0), max_revisions, max_bytes }
+        Self {
+            ring: RwLock::new(ring),
+            latest: watch::Sender::new(0),
+            positions: Mutex::default(),
+            max_revisions,
+            max_bytes,
+        }
     }
 
     /// Clears the history and restarts it at `revision`.
@@ -63,13 +75,31 @@ impl History {
             ring.bytes += estimated_bytes(&changes);
             ring.items.push_back(changes);
         }
-        while ring.items.len() > self.max_revisions || ring.bytes > self.max_bytes {
+        let slowest = self
+            .positions
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|position| position.load(Ordering::Relaxed))
+            .min();
+        while ring.items.len() > self.max_revisions
+            || ring.bytes > self.max_bytes
+            || (ring.bytes > MIN_BYTES && slowest.is_none_or(|slowest| ring.floor < slowest))
+        {
             let Some(oldest) = ring.items.pop_front() else { break };
             ring.bytes -= estimated_bytes(&oldest);
             ring.floor = oldest.revision;
         }
         drop(ring);
         self.latest.send_replace(latest);
+    }
+
+    /// Retains the revisions after the returned position, within the limits, until it is dropped.
+    pub(crate) fn retain_after(&self, position: u64) -> Arc<AtomicU64> {
+        let (position, mut positions) = (Arc::new(AtomicU64::new(position)), self.positions.lock());
+        positions.retain(|position| position.strong_count() > 0);
+        positions.push(Arc::downgrade(&position));
+        position
     }
 
     /// Subscribes to the latest revision.
@@ -103,4 +133,23 @@ fn estimated_bytes(changes: &Changes) -> usize {
         .iter()
         .map(|change| OVERHEAD_BYTES + change.key.len() + change.value.as_ref().map_or(0, bytes::Bytes::len));
     OVERHEAD_BYTES + values.sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revisions_beyond_the_minimum_are_retained_only_for_a_watcher() {
+        let history = History::new(100, usize::MAX);
+        let change = KeyChange { key: "k".to_owned(), value: Some(vec![0; MIN_BYTES / 2].into()) };
+        let append = |revision| history.extend(vec![Changes { revision, changes: vec![change.clone()] }]);
+        let is_retained = |position| matches!(history.scan_after(position, ""), HistoryScan::Found { .. });
+        let watcher = history.retain_after(1);
+        (1..=5).for_each(append);
+        assert!(!is_retained(0) && is_retained(1));
+        drop(watcher);
+        append(6);
+        assert!(!is_retained(1) && is_retained(5));
+    }
 }

@@ -38,8 +38,7 @@ impl BackgroundWorker {
     }
 
     fn write_snapshot(&self) {
-        // Keys and values are reference-counted, so the clone is shallow. The node waits only for the clone, not for
-        // the disk.
+        // The clone is O(1), so the node does not wait.
         let table = self.shared.table.read().clone();
         let command = match snapshot::save(&self.shared.layout.snapshots_dir(), &table) {
             Ok(file) => {

@@ -1,6 +1,7 @@
 //! A persistent map whose clones share structure.
 //!
-//! A decision reads the records of up to ten thousand members and changes only a few. Cloning the map is O(1), and
+//! A decision reads the records of up to ten thousand members and changes only a few, and the store writes a
+//! snapshot while it applies more transactions. Cloning the map is O(1), and
 //! [`Map::changes_since`] finds what differs from an earlier clone without reading the rest (ADR 62).
 
 use std::borrow::Borrow;
@@ -120,6 +121,15 @@ impl<V, K: Ord> Map<V, K> {
     /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.chunks.iter().flat_map(|chunk| chunk.iter()).map(|entry| (&entry.0, &entry.1))
+    }
+
+    /// Iterates in key order over the entries whose key is at least `first`.
+    pub fn iter_from<Q: Ord + ?Sized>(&self, first: &Q) -> impl Iterator<Item = (&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
+        let (Ok((chunk, index)) | Err((chunk, index))) = self.find(first);
+        self.chunks.iter().skip(chunk).flat_map(|chunk| chunk.iter()).skip(index).map(|entry| (&entry.0, &entry.1))
     }
 
     /// Iterates over the keys in order.
@@ -313,7 +323,8 @@ mod tests {
             let (mut map, mut model) = (Map::<u8, u16>::new(), std::collections::BTreeMap::new());
             for ranges in rounds {
                 let (map_before, model_before) = (map.clone(), model.clone());
-                for (key, value) in ranges.into_iter().flat_map(|(first, count, value)| (first..first + count).map(move |key| (key, value))) {
+                let expand = |(first, count, value)| (first..first + count).map(move |key| (key, value));
+                for (key, value) in ranges.into_iter().flat_map(expand) {
                     if value == 0 {
                         assert_eq!(map.remove(&key), model.remove(&key).is_some());
                     } else {
@@ -323,6 +334,7 @@ mod tests {
                 }
                 assert!(map.len() == model.len() && map.iter().eq(&model) && map_before.iter().eq(&model_before));
                 assert!((0..750).all(|key| map.get(&key) == model.get(&key)));
+                assert!((0..750).all(|key| map.iter_from(&key).take(2).eq(model.range(key..).take(2))));
                 let expected = (0..750).map(|key| (key, model_before.get(&key), model.get(&key)));
                 let found = map.changes_since(&map_before).map(|(key, old, new)| (*key, old, new));
                 assert!(found.eq(expected.filter(|(_, old, new)| old != new)));
