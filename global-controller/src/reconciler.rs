@@ -72,7 +72,7 @@ const DEBOUNCE_FACTOR: u32 = 8;
 /// The limit of that delay.
 const MAX_DEBOUNCE: Duration = Duration::from_millis(250);
 /// The bytes of decision records that the store retains in memory: for all rollouts together, and at most for one.
-const DECISION_BYTES: (usize, usize) = (24 * 1024 * 1024, 4 * 1024 * 1024);
+const DECISION_BYTES: (usize, usize) = (16 * 1024 * 1024, 4 * 1024 * 1024);
 /// How long a new leader waits for fresh lists from the hub.
 const HUB_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Poll interval while the hub cache or the store mirror is incomplete.
@@ -305,7 +305,7 @@ impl<'a> Driver<'a> {
                 continue;
             }
             let priority = if self.caches.is_rolling_back(&uid) { Priority::Rollback } else { Priority::Normal };
-            self.queue.push(uid, priority);
+            self.queue.push(uid.clone(), priority, || expected_cost(self.caches, &uid, self.tracker.members()));
         }
         self.metrics.queue_depth.set(i64::try_from(self.queue.len()).unwrap_or(i64::MAX));
     }
@@ -375,6 +375,11 @@ impl<'a> Driver<'a> {
             self.rollouts.remove(uid);
             return None;
         }
+        // The pages of a reloaded mirror are from different revisions.
+        if !self.caches.mirror.read().is_consistent() {
+            self.queue.wake_at(uid, Instant::now() + CACHE_SYNC_POLL_INTERVAL);
+            return None;
+        }
         self.emitter.catch_up(&self.caches.mirror, self.store, uid).await;
         let (started, cpu_before) = (std::time::Instant::now(), clock::thread_cpu_time());
         let snapshot = self
@@ -393,8 +398,7 @@ impl<'a> Driver<'a> {
         }
         let (commit, memory) = (self.prepare_commit(uid), self.rollouts.get_mut(uid)?);
         let cost = clock::thread_cpu_time().saturating_sub(cpu_before);
-        self.queue
-            .charge(uid, cost + COST_PER_MEMBER * u32::try_from(decision.changed_members.len()).unwrap_or(u32::MAX));
+        self.queue.charge(uid, cost + cost_of_members(decision.changed_members.len()));
         memory.debounce_until = (!decision.has_more).then(|| Instant::now() + MAX_DEBOUNCE.min(cost * DEBOUNCE_FACTOR));
         let (number, is_changed) = (decision.state.header.decisions, basis.recorded_inputs.is_some());
 
@@ -520,6 +524,20 @@ impl<'a> Driver<'a> {
             decision,
         ))
     }
+}
+
+/// Returns the cost of a decision that changes as many of the rollout's members as it can.
+fn expected_cost(caches: &Caches, uid: &str, members: &Map<MemberInfo>) -> Duration {
+    let planned = caches.mirror.read().rollout(uid).map(|stored| stored.state.planned_members().len());
+    let selected = || {
+        let object = caches.hub.read().rollout_by_uid(uid).cloned()?;
+        Some(rollout_core::select_members(object.desired().rollout()?, members).members.len())
+    };
+    cost_of_members(planned.or_else(selected).unwrap_or(0))
+}
+
+fn cost_of_members(count: usize) -> Duration {
+    COST_PER_MEMBER * u32::try_from(count.min(MAX_BATCH_SIZE)).unwrap_or(u32::MAX)
 }
 
 /// Returns the payload revision that the spec on the hub requests.

@@ -390,7 +390,7 @@ mod tests {
     fn applied_hash_is_ignored_for_other_revision_or_rollout() {
         let first = with_status(&assignment(5).spec, ReportOutcome::Healthy, Some("hash"));
         let mut revision = assignment(6).spec;
-        revision.revision.0 = "bbbb".to_owned();
+        revision.revision.0 = "bbbb".to_owned().into();
         let mut rollout = assignment(6).spec;
         rollout.rollout.uid = "uid-2".to_owned();
         for spec in [revision, rollout] {

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 /// A `T` whose clones share memory until one of them is changed. It has the JSON form and the schema of `T`.
 ///
-/// Comparing a value with an unmodified clone is O(1).
-#[derive(Clone, Default, Serialize, Deserialize)]
+/// As with [`Arc`], comparing a value with an unmodified clone is O(1) if `T` is [`Eq`].
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Shared<T>(Arc<T>);
 
@@ -50,6 +50,12 @@ impl<T> From<T> for Shared<T> {
     }
 }
 
+impl From<&str> for Shared<String> {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
 impl<K: Ord, V, const N: usize> From<[(K, V); N]> for Shared<BTreeMap<K, V>> {
     fn from(entries: [(K, V); N]) -> Self {
         entries.into_iter().collect()
@@ -59,20 +65,6 @@ impl<K: Ord, V, const N: usize> From<[(K, V); N]> for Shared<BTreeMap<K, V>> {
 impl<A, T: FromIterator<A>> FromIterator<A> for Shared<T> {
     fn from_iter<I: IntoIterator<Item = A>>(items: I) -> Self {
         T::from_iter(items).into()
-    }
-}
-
-impl<T: Eq> PartialEq for Shared<T> {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
-    }
-}
-
-impl<T: Eq> Eq for Shared<T> {}
-
-impl<T: std::hash::Hash> std::hash::Hash for Shared<T> {
-    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        self.0.hash(state);
     }
 }
 

@@ -19,7 +19,7 @@ pub const FENCES_KEY: &str = "fences.json";
 const MAX_CLUSTER_ID_BYTES: usize = 64;
 
 /// The binding of a MemberCluster to one cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct Binding {
     /// Identifies the binding, and increases each time the MemberCluster is rebound or recreated. It is the Unix time
     /// of the binding in milliseconds, or 0 if no agent has connected yet.

@@ -49,7 +49,7 @@ pub struct RolloutAssignmentSpec {
     /// The cluster that the MemberCluster was bound to when the assignment was made. An agent rejects the assignment on
     /// any other cluster, and deletes it once the MemberCluster has a new binding.
     #[serde(default, skip_serializing_if = "crate::Binding::is_unset")]
-    pub binding: crate::Binding,
+    pub binding: Shared<crate::Binding>,
     /// The rollout on the hub that the assignment belongs to.
     pub rollout: Shared<AssignedRollout>,
     /// The hash of the payload.

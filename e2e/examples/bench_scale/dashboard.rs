@@ -45,8 +45,11 @@ pub async fn measure(fleet: &Fleet) -> Result<()> {
         if std::env::var_os("SCREENSHOTS").is_some() {
             for (width, device) in [(1280, "wide"), (390, "phone")] {
                 browser.page.set_window_size(width, 1300).await?;
-                sleep(BROWSER_DELAY).await;
-                browser.save_screenshot(&format!("scale-{name}-{device}")).await;
+                for page in ["view=rollouts", "view=matrix", "rollout=service-001", "view=clusters"] {
+                    browser.page.goto(&format!("{address}#{page}")).await?;
+                    sleep(BROWSER_DELAY / 2).await;
+                    browser.save_screenshot(&format!("scale-{}-{name}-{device}", page.replace('=', "-"))).await;
+                }
             }
         }
         browser.page.clone().close().await?;

@@ -127,6 +127,13 @@ impl Mirror {
         self.revision >= self.consistent_from
     }
 
+    /// Frees the assignments and reports, so that a reload does not need memory for two copies. The mirror is
+    /// inconsistent until it is replaced.
+    fn release_for_reload(&mut self) {
+        (self.assignments, self.reports) = Default::default();
+        self.consistent_from = self.revision + 1;
+    }
+
     /// Returns the records of a rollout.
     pub fn rollout(&self, uid: &str) -> Option<&StoredRollout> {
         self.rollouts.get(uid)
@@ -282,7 +289,7 @@ impl Mirror {
             Some(Key::History { uid }) => self.apply_history(uid, decode_value(key, value).unwrap_or_default()),
             Some(Key::Payload { uid, revision }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
-                    let (payloads, revision) = (&mut stored.state.history.payloads, Revision(revision.to_owned()));
+                    let (payloads, revision) = (&mut stored.state.history.payloads, Revision(revision.into()));
                     match value.and_then(|value| decode(key, value)) {
                         Some(payload) => drop(payloads.insert(revision, payload)),
                         None => drop(payloads.remove(&revision)),

@@ -271,7 +271,7 @@ mod tests {
             (header("u"), Key::Header { uid: "u" }),
             (plan("u"), Key::Plan { uid: "u" }),
             (history("u"), Key::History { uid: "u" }),
-            (payload("u", &Revision("7a".to_owned())), Key::Payload { uid: "u", revision: "7a" }),
+            (payload("u", &Revision("7a".into())), Key::Payload { uid: "u", revision: "7a" }),
             (member("u", "m"), Key::Member { uid: "u", member: "m" }),
             (assignment("m", "r"), Key::Assignment { member: "m", rollout: "r" }),
             (report("m", "r"), Key::Report { member: "m", rollout: "r" }),

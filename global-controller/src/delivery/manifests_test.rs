@@ -28,7 +28,7 @@ fn full_payload() -> FullPayload {
 }
 
 fn key() -> String {
-    keys::payload("u", &Revision("7a".to_owned()))
+    keys::payload("u", &Revision("7a".into()))
 }
 
 /// Returns the manifests that an assignment is sent with.

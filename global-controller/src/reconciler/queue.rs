@@ -1,7 +1,8 @@
 //! The order in which rollouts are reconciled: rollbacks first, and otherwise an equal share of time (rule 62).
 //!
-//! This is start-time fair queuing (Goyal et al., 1996). Each rollout has a virtual time, which its decisions advance by
-//! their cost, and the rollout with the earliest goes first. A rollout that was idle starts slightly before the others, so
+//! This is weighted fair queuing with equal weights. Each rollout has a virtual time, which its decisions advance by their
+//! cost, and the turn that is expected to end first goes first.
+//! A rollout that was idle starts slightly before the others, so
 //! that a few cheap decisions overtake a backlog of expensive ones.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +27,8 @@ pub(super) enum Priority {
 /// The rollouts that need a decision now or later, by UID.
 #[derive(Default)]
 pub(super) struct WorkQueue {
-    /// The priority and the virtual time of each queued rollout.
-    queued: BTreeMap<String, (Priority, Duration)>,
+    /// The priority of each queued rollout, and the virtual times at which its turn would start and end.
+    queued: BTreeMap<String, (Priority, Duration, Duration)>,
     timers: BTreeMap<String, Instant>,
     /// The virtual time of each rollout after its last turn.
     times: BTreeMap<String, Duration>,
@@ -38,9 +39,9 @@ pub(super) struct WorkQueue {
 
 impl WorkQueue {
     /// Queues a rollout. A queued rollout keeps its place.
-    pub fn push(&mut self, uid: String, priority: Priority) {
+    pub fn push(&mut self, uid: String, priority: Priority, expected_cost: impl FnOnce() -> Duration) {
         let time = self.times.get(&uid).copied().unwrap_or_default().max(self.clock.saturating_sub(IDLE_CREDIT));
-        self.queued.entry(uid).or_insert((priority, time)).0 = priority;
+        self.queued.entry(uid).or_insert_with(|| (priority, time, time + expected_cost())).0 = priority;
     }
 
     /// Adds the cost of a turn to the rollout's virtual time.
@@ -59,8 +60,8 @@ impl WorkQueue {
     pub fn pop(&mut self, is_ready: impl Fn(&str) -> bool) -> Option<String> {
         let is_fair_turn = (self.turns + 1).is_multiple_of(FAIR_TURN_INTERVAL);
         let ready = self.queued.iter().filter(|(uid, _)| is_ready(uid));
-        let (uid, &(priority, time)) =
-            ready.min_by_key(|(_, (priority, time))| ((!is_fair_turn).then_some(*priority), *time))?;
+        let (uid, &(priority, time, _)) =
+            ready.min_by_key(|(_, (priority, _, end))| ((!is_fair_turn).then_some(*priority), *end))?;
         let uid = uid.clone();
         self.turns += 1;
         if priority == Priority::Normal {
@@ -103,18 +104,18 @@ mod tests {
     /// Returns the turns of 100 large rollouts after one other has arrived. All of them always have more work.
     fn turns(priority: Priority, cost: Duration, count: usize) -> Vec<String> {
         let mut queue = WorkQueue::default();
-        (0..100).for_each(|number| queue.push(format!("large-{number}"), Priority::Normal));
+        (0..100).for_each(|number| queue.push(format!("large-{number}"), Priority::Normal, || LARGE));
         let turn = |turn| {
-            if turn == 104 {
-                queue.push("other".to_owned(), priority);
+            if turn == 8 {
+                queue.push("other".to_owned(), priority, || cost);
             }
             let uid = queue.pop(|_| true).unwrap();
             let (priority, cost) = if uid == "other" { (priority, cost) } else { (Priority::Normal, LARGE) };
             queue.charge(&uid, cost);
-            queue.push(uid.clone(), priority);
+            queue.push(uid.clone(), priority, || cost);
             uid
         };
-        (0..104 + count).map(turn).collect::<Vec<_>>().split_off(104)
+        (0..8 + count).map(turn).collect::<Vec<_>>().split_off(8)
     }
 
     #[test]
@@ -128,7 +129,7 @@ mod tests {
     #[test]
     fn rollout_that_is_not_ready_stays_queued() {
         let mut queue = WorkQueue::default();
-        queue.push("a".to_owned(), Priority::Rollback);
+        queue.push("a".to_owned(), Priority::Rollback, || LARGE);
         assert_eq!(queue.pop(|_| false), None);
         assert_eq!(queue.pop(|_| true).as_deref(), Some("a"));
     }

@@ -32,7 +32,8 @@ pub fn client(identity: &Arc<Identity>, server_role: Role) -> Result<reqwest::Cl
 /// sees only the destination.
 pub fn client_with_proxy(identity: &Arc<Identity>, proxy: Option<&str>) -> Result<reqwest::Client, Error> {
     let builder = with_certificate(identity, ExpectedServer::any(Role::Replica), proxy)?;
-    Ok(builder.http2_keep_alive_interval(AGENT_PING_INTERVAL).build()?)
+    // The pool counts a connection that carries only the stream as idle, and would open a second one for the next report.
+    Ok(builder.pool_idle_timeout(None).http2_keep_alive_interval(AGENT_PING_INTERVAL).build()?)
 }
 
 /// Creates a client like [`client_with_proxy`] for a remote agent, whose members share one connection.

@@ -87,7 +87,7 @@ impl ActionRequest<'_> {
                     .context("nothing to roll out: set spec.workload or spec.manifests")
             }
             // This action is not about a run, and a recreated rollout may have none.
-            Self::AcceptHub => Ok(status.revision.or(desired_revision).unwrap_or_else(|| Revision("none".to_owned()))),
+            Self::AcceptHub => Ok(status.revision.or(desired_revision).unwrap_or_else(|| Revision("none".into()))),
         }
     }
 

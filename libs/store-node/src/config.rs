@@ -29,7 +29,8 @@ pub struct SnapshotPolicy {
 }
 
 impl Default for SnapshotPolicy {
-    /// 20,000 entries replay in well under a second, and the in-memory log holds at most three times 16 MiB.
+    /// 20,000 entries replay in well under a second, and the in-memory log holds at most three times 16 MiB,
+    /// unless a follower is catching up.
     fn default() -> Self {
         Self { entries: 20_000, bytes: 16 * 1024 * 1024 }
     }

@@ -270,7 +270,7 @@ fn apply_of_another_revision_is_not_drift() {
     let applied = with_reported_status(&apply(), ReportOutcome::Healthy, Some(&images(&[("app", "shop:v2")])));
     let mut other = apply();
     other.spec.fence.generation = 7;
-    other.spec.revision.0 = "bbbb".to_owned();
+    other.spec.revision.0 = "bbbb".to_owned().into();
     let actual = outcome_and_message(plan_image_step(
         &stored_assignment(&other, Some(&applied)),
         Some(&workload(DEPLOYMENT, &[V9])),

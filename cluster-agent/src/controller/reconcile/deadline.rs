@@ -225,7 +225,7 @@ mod tests {
             next_deadline(&assignment, ReportOutcome::Progressing, false, &time_from_millis(START + 500_000)).unwrap();
         assert_eq!(next, state(DeadlineState::Running), "the deadline is not extended");
         let mut another = again.clone();
-        another.revision.0 = "bbbb".to_owned();
+        another.revision.0 = "bbbb".to_owned().into();
         assert!(!Assignment::from_object(&accepted(&another, Some(&stored))).is_self_reverted());
     }
 

@@ -59,7 +59,10 @@ impl FakeAgent {
         replica: usize,
         behaviors: watch::Receiver<Behaviors>,
     ) -> Result<Self> {
-        let builder = Client::builder().http2_keep_alive_interval(PING_INTERVAL).http2_keep_alive_timeout(PING_TIMEOUT);
+        let builder = Client::builder()
+            .pool_idle_timeout(None)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .http2_keep_alive_timeout(PING_TIMEOUT);
         Ok(Self {
             client: ca.client_from(builder, &ca.issue(MEMBER_ORGANIZATION, &cluster.member)?)?,
             member: cluster.member.clone(),

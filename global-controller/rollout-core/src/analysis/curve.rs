@@ -122,7 +122,7 @@ mod tests {
             gate: GateId { run: 1, step: 1, started_at: 0 },
             step_number: 2,
             background_series: None,
-            revision: Revision("7a".to_owned()),
+            revision: Revision("7a".into()),
             target: QueryTarget::Source(String::new()),
             queries: Vec::new(),
             at: 9000,

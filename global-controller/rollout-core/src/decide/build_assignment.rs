@@ -165,7 +165,7 @@ fn build_spec(
     });
     RolloutAssignmentSpec {
         member: member.to_owned(),
-        binding: draft.inputs.binding(member).cloned().unwrap_or_default(),
+        binding: draft.inputs.binding(member).cloned().unwrap_or_default().into(),
         rollout: AssignedRollout { name: header.name.clone(), uid: header.uid.clone(), run: run.number }.into(),
         revision: run.revision.clone(),
         intent,

@@ -229,7 +229,7 @@ fn rule_29_retry_of_revision_quarantined_before_a_later_run() {
 #[test]
 fn rule_44_retry_must_match_the_spec_revision() {
     let mut sim = rolled_back();
-    let other = sim.submit_action_with(ActionKind::Retry, |spec| spec.revision = crds::Revision("other".to_owned()));
+    let other = sim.submit_action_with(ActionKind::Retry, |spec| spec.revision = crds::Revision("other".into()));
     sim.decide();
     assert_eq!(
         sim.outcome_of(&other),

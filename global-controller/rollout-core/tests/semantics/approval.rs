@@ -109,8 +109,7 @@ fn rule_09_approval_must_match_run_step_and_revision() {
     let mut sim = awaiting_approval();
     let run = sim.submit_action_with(ActionKind::Approve, |spec| spec.run = 2);
     let step = sim.submit_action_with(ActionKind::Approve, |spec| spec.step = 2);
-    let revision =
-        sim.submit_action_with(ActionKind::Approve, |spec| spec.revision = crds::Revision("other".to_owned()));
+    let revision = sim.submit_action_with(ActionKind::Approve, |spec| spec.revision = crds::Revision("other".into()));
     let name = sim.submit_action_with(ActionKind::Approve, |spec| spec.rollout.name = "mine".to_owned());
     let lines = sim.decide();
     assert_eq!(lines.len(), 4, "{lines:?}");

@@ -188,7 +188,7 @@ fn rule_33_and_35_retry_of_the_accepted_revision_lifts_the_hold() {
 #[test]
 fn rule_33_retry_of_the_accepted_revision_is_rejected_without_a_catch_up() {
     let mut sim = rolled_back_after_a_success();
-    let unknown = sim.submit_action_with(ActionKind::Retry, |action| action.revision = Revision("unknown".to_owned()));
+    let unknown = sim.submit_action_with(ActionKind::Retry, |action| action.revision = Revision("unknown".into()));
     let late = sim.submit_action_with(ActionKind::Retry, |action| action.run = 1);
     sim.decide();
     for retry in [unknown, late] {

@@ -18,9 +18,9 @@ fn depending_on(revision: &str) -> Simulation {
 /// Sets the revision of the dependency's spec and its accepted revision, each with its generation, and settles.
 fn set_ledger(sim: &mut Simulation, spec: (&str, i64), accepted: (&str, i64)) {
     let info = DependencyInfo {
-        revision: Some(Revision(spec.0.to_owned())),
+        revision: Some(Revision(spec.0.to_owned().into())),
         generation: spec.1,
-        accepted_revision: Some(Revision(accepted.0.to_owned())),
+        accepted_revision: Some(Revision(accepted.0.to_owned().into())),
         accepted_generation: accepted.1,
         ..DependencyInfo::default()
     };

@@ -22,9 +22,7 @@ impl Simulation {
             rollout: ActionTarget { name: header.name.clone(), uid: header.uid.clone() },
             run: run.map_or(1, |run| run.number),
             step: run.map_or(1, |run| i32::try_from(run.step_number()).expect("there are at most 33 steps")),
-            revision: spec_revision
-                .or_else(|| run.map(|run| run.revision.clone()))
-                .unwrap_or(Revision("none".to_owned())),
+            revision: spec_revision.or_else(|| run.map(|run| run.revision.clone())).unwrap_or(Revision("none".into())),
             action,
             scopes: Scopes::default(),
             user: "alice".to_owned(),

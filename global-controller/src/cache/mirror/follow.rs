@@ -32,6 +32,10 @@ pub(crate) async fn follow(mirror: Arc<SharedMirror>, store: Store) {
             return;
         }
         tracing::warn!("the mirror fell behind the store's watch history; reloading");
+        // A leader decides from the mirror. A new one first waits for the store's revision, which only etcd can lose.
+        if store.embedded().is_some() && store.leadership().borrow().fence.is_none() {
+            mirror.release_for_reload();
+        }
     }
 }
 

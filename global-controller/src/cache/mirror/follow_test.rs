@@ -23,9 +23,9 @@ async fn load_across_pages(last: &str, transactions: [Vec<Op>; 2]) -> Mirror {
         }
     }
     replica.caches.mirror.replace(mirror);
-    let loaded = InitialLoad { mirror: Mirror::default(), first_revision: pages[0].1, pages };
+    let loaded = InitialLoad { mirror: Mirror::default(), events: Some(replica.store.watch("", pages[0].1)), pages };
     tokio::select! {
-        _ = apply_watch_events(&replica.caches.mirror, &replica.store, &loaded) => {}
+        _ = apply_watch_events(&replica.caches.mirror, loaded) => {}
         () = with_timeout(replica.catch_up()) => {}
     }
     replica.close().await;

@@ -48,6 +48,8 @@ impl<T: Clone + Eq + Hash> Interner<T> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct RecordInterner {
     rollouts: Interner<AssignedRollout>,
+    bindings: Interner<crds::Binding>,
+    revisions: Interner<String>,
     workloads: Interner<AssignedWorkload>,
     manifests: Interner<AssignedManifests>,
     images: Interner<BTreeMap<String, String>>,
@@ -57,6 +59,8 @@ pub(super) struct RecordInterner {
 impl RecordInterner {
     pub fn intern_assignment(&mut self, spec: &mut RolloutAssignmentSpec) {
         self.rollouts.intern(Some(&mut spec.rollout));
+        self.bindings.intern(Some(&mut spec.binding));
+        self.revisions.intern(Some(&mut spec.revision.0));
         self.workloads.intern(spec.workload.as_mut());
         self.manifests.intern(spec.manifests.as_mut());
         self.images.intern(spec.previous.as_mut().map(|previous| &mut previous.images));
@@ -70,6 +74,9 @@ impl RecordInterner {
     pub fn intern_record(&mut self, record: &mut MemberRecord) {
         self.containers.intern(Some(&mut record.containers));
         self.images.intern(record.previous.as_mut().map(|previous| &mut previous.images));
+        for revision in [&mut record.healthy_revision, &mut record.previous_healthy_revision] {
+            self.revisions.intern(revision.as_mut().map(|revision| &mut revision.0));
+        }
         if let Some(settled) = &mut record.settled {
             self.intern_record(settled);
         }

@@ -18,10 +18,10 @@ fn delete(key: String) -> KeyChange {
 
 fn spec(uid: &str) -> RolloutAssignmentSpec {
     RolloutAssignmentSpec {
-        binding: crds::Binding::default(),
+        binding: crds::Binding::default().into(),
         member: "m".to_owned(),
         rollout: AssignedRollout { name: "r".to_owned(), uid: uid.to_owned(), run: 1 }.into(),
-        revision: Revision("0".to_owned()),
+        revision: Revision("0".into()),
         intent: Intent::Observe,
         fence: Fence { epoch: 5, generation: 0 },
         workload: Some(
@@ -79,7 +79,7 @@ fn deleted_keys_leave_no_entries() {
     let state = RolloutState::new("r", "u");
     mirror.apply(&put(keys::header("u"), &HeaderRecord::of(&state)), 1);
     mirror.apply(&put(keys::plan("u"), &PlanRecord::of(&state)), 1);
-    let revision = Revision("7a".to_owned());
+    let revision = Revision("7a".into());
     let workload = WorkloadPayload {
         kind: WorkloadKind::Deployment,
         namespace: "shop".to_owned(),

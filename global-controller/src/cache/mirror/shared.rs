@@ -40,6 +40,11 @@ impl SharedMirror {
         });
     }
 
+    /// See [`Mirror::release_for_reload`].
+    pub(super) fn release_for_reload(&self) {
+        self.mirror.write().release_for_reload();
+    }
+
     /// Applies all changes of one revision atomically.
     pub fn apply(&self, changes: &[KeyChange], revision: u64) {
         self.update(|mirror| {

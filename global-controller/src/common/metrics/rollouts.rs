@@ -461,7 +461,7 @@ mod tests {
         let metrics = RolloutMetrics::default();
         let history = [RunHistoryEntry {
             number: 1,
-            revision: Revision("7a".to_owned()),
+            revision: Revision("7a".into()),
             generation: 1,
             started_at: START,
             finished_at: Some(START + 60_000),

@@ -114,7 +114,7 @@ impl StoreIndex {
             }
             Key::Payload { uid, revision } => {
                 let hash = Revision::of(&decode(value)?);
-                self.payloads.insert((uid.to_owned(), Revision(revision.to_owned())), hash);
+                self.payloads.insert((uid.to_owned(), Revision(revision.into())), hash);
             }
             Key::Member { uid, member } => {
                 let MemberRecord { phase, .. } = decode(value)?;

@@ -66,7 +66,7 @@ fn finished_run(name: &str, number: i64) -> Op {
     after.header.decided_at = at;
     after.history.runs.push(RunHistoryEntry {
         number,
-        revision: Revision("7a".to_owned()),
+        revision: Revision("7a".into()),
         generation: 1,
         started_at: at,
         finished_at: Some(at),
@@ -296,7 +296,7 @@ async fn runs_of_a_deleted_rollout_are_still_listed_in_pages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn recreated_rollout_does_not_serve_its_predecessors_payloads() {
     let payload = Payload::from_spec(&serde_json::from_value(rollout()["spec"].clone()).unwrap()).unwrap();
-    let record = put(keys::payload("u", &Revision("7a".to_owned())), &payload).unwrap();
+    let record = put(keys::payload("u", &Revision("7a".into())), &payload).unwrap();
     let (replica, routes) = setup(AccessMode::PortForward, vec![record]).await;
     assert_eq!(api_request("rollouts/r/payloads/7a").send(&routes).await.json(), json!(payload));
     replica.add_rollout(set(rollout(), "metadata.uid", "again"));

@@ -30,7 +30,7 @@ pub(super) async fn get_payload(
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Json<FullPayload>, ErrorResponse> {
     let uid = rollout_uid(&hub, &name)?;
-    let payload = payloads.get(&uid, &Revision(revision.clone())).await.map_err(read_error_response)?;
+    let payload = payloads.get(&uid, &Revision(revision.clone().into())).await.map_err(read_error_response)?;
     let not_found = || (StatusCode::NOT_FOUND, format!("payload of revision {revision} not found"));
     payload.map(|full| Json((*full).clone())).ok_or_else(not_found)
 }
@@ -60,7 +60,7 @@ mod tests {
         let mut state = RolloutState::new("checkout", "u");
         state.history.runs.push(RunHistoryEntry {
             number: 2,
-            revision: Revision("7a".to_owned()),
+            revision: Revision("7a".into()),
             generation: 0,
             started_at: 1_767_225_600_000,
             finished_at: Some(1_767_225_660_000),
@@ -68,7 +68,7 @@ mod tests {
             reason: "1 member failed, 0 allowed".to_owned(),
             expedited_by: None,
         });
-        state.header.quarantine.push(Revision("7a".to_owned()));
+        state.header.quarantine.push(Revision("7a".into()));
         assert_eq!(
             json!(to_api_history(&state)),
             json!({

@@ -13,7 +13,7 @@ fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
     (state.header.decisions, state.header.decided_at) = (journal_time(runs), clock::now_millis());
     state.history.runs.extend((1..=runs).map(|number| RunHistoryEntry {
         number,
-        revision: Revision(uid.to_owned()),
+        revision: Revision(uid.into()),
         generation: number,
         started_at: 1,
         finished_at: Some(2),
@@ -42,7 +42,7 @@ fn numbers(list: &RunList) -> Vec<i64> {
 fn sample(step: usize, at: Millis) -> (SampleKey, Sample) {
     let sample = Sample {
         gate: GateId { run: 1, step, started_at: 0 },
-        revision: Revision("7a".to_owned()),
+        revision: Revision("7a".into()),
         at,
         verdict: Verdict::Pass,
         detail: String::new(),

@@ -137,10 +137,20 @@ impl<S: StateMachine> Node<S> {
         }
         self.apply_commands(&commands, out);
         self.raw.advance_apply_to(last);
-        if self.snapshots.is_due() || self.snapshot_excludes_replica() {
+        if self.snapshots.is_due(self.is_follower_catching_up()) || self.snapshot_excludes_replica() {
             self.request_snapshot(out);
         }
         Ok(())
+    }
+
+    /// Returns true on a leader if the next snapshot would compact entries from which a follower can still catch up.
+    fn is_follower_catching_up(&self) -> bool {
+        let log = self.raw.store();
+        self.raw.raft.state == raft::StateRole::Leader
+            && self.raw.raft.prs().iter().any(|(_, follower)| {
+                follower.matched < log.newest_snapshot().position.index
+                    && (follower.pending_snapshot != 0 || follower.next_idx >= log.first())
+            })
     }
 
     fn apply_commands(&mut self, commands: &[Command], out: &mut Outputs) {
