@@ -242,8 +242,8 @@ monitoring:
   # Labels that your Prometheus selects on, for example `{release: prometheus}`.
   labels: {}
 
-# Resources of each controller replica. A replica needs about 100 KiB per connected agent, so raise the memory limit
-# above 5,000 members. Avoid a CPU limit: throttling can cause leader elections to fail.
+# Resources of each controller replica. A replica needs about 170 MiB, plus 50 KiB per member and 4 KiB per rollout and
+# member. Avoid a CPU limit: throttling can cause leader elections to fail.
 resources:
   requests:
     cpu: 100m

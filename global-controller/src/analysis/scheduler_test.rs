@@ -36,7 +36,10 @@ async fn run_one_round(replica: &TestReplica, measurements: DueMeasurements) -> 
 /// Returns the stored verdicts, by metric and then by member.
 async fn verdicts(replica: &TestReplica) -> Vec<Verdict> {
     let page = replica.store.range(&keys::samples_of("u"), None, 500).await.unwrap();
-    page.items.iter().map(|item| serde_json::from_slice::<Sample>(&item.value).unwrap().verdict).collect()
+    page.items
+        .iter()
+        .map(|item| serde_json::from_slice::<Sample>(&crate::common::records::to_json(&item.value)).unwrap().verdict)
+        .collect()
 }
 
 /// Returns a sample that the gate would write, with its key.
@@ -119,7 +122,7 @@ async fn fenced_leader_writes_no_samples_and_stops() {
 async fn rollout_deleted_during_round_leaves_no_sample_or_timer() {
     let replica = replica_with_two_members().await;
     let (measurements, before) = (due_measurements(&replica), replica.caches.mirror.read().clone());
-    replica.write(vec![Op::Delete { key: keys::header("u") }]).await;
+    replica.write([keys::plan("u"), keys::header("u")].map(|key| Op::Delete { key }).into()).await;
     assert_eq!(run_one_round(&replica, measurements.clone()).await, WriteOutcome::Written, "there is nothing to retry");
     let mut scheduler = scheduler(&replica);
     scheduler.next_due_at.insert("u".to_owned(), 0);

@@ -143,7 +143,7 @@ fn rule_50_rollout_sees_and_follows_a_claim_on_its_hub_object_under_another_name
 fn rule_61_member_change_affects_only_the_rollouts_that_read_it() {
     let caches = caches(&[]);
     let rollouts = ["east", "west"].map(|region| {
-        let spec = json!({"targetClusters": null, "clusterSelector": {"matchLabels": {"region": region}}});
+        let spec = json!({"targetClusters": [], "clusterSelector": {"matchLabels": {"region": region}}});
         crate::testing::objects::checkout(&json!({"metadata": {"name": region, "uid": region}, "spec": spec}))
     });
     caches.hub.update(|hub| hub.populate(rollouts.into(), &[]));

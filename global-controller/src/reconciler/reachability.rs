@@ -165,7 +165,7 @@ mod tests {
         let caches = caches(&members);
         caches.begin_term();
         members[..200].iter().for_each(|member| caches.liveness.record_local_heartbeat(member));
-        assert_eq!(write_all(&caches, &members), [96, 96, 8]);
+        assert_eq!(write_all(&caches, &members), [116, 84]);
         caches.liveness.record_local_heartbeat(&members[200]);
         assert_eq!(write_all(&caches, &members), [1]);
     }

@@ -61,7 +61,7 @@ async fn failed_write_is_retried_with_exponential_backoff() {
     let replica = TestReplica::open().await;
     replica.set_rollouts(vec![checkout(&json!({}))]);
     let mut publisher = publisher(&replica, &FakeHub::new(StatusCode::FORBIDDEN));
-    let mut due = BTreeSet::from([rollout()]);
+    let mut due = publisher.affected_objects(Lane::Rollouts, DirtySet::default(), true, Instant::now());
     for millis in [500, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000] {
         let before = Instant::now();
         publisher.publish(due).await;

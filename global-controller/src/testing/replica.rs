@@ -206,7 +206,7 @@ impl TestReplica {
     /// Returns the stored value of a key.
     pub async fn stored_value(&self, key: &str) -> Option<Value> {
         let found = self.store.get(key).await.unwrap()?;
-        Some(serde_json::from_slice(&found.value).unwrap())
+        Some(serde_json::from_slice(&crate::common::records::to_json(&found.value)).unwrap())
     }
 
     /// Returns all store keys, each with the revision of its last write.

@@ -64,7 +64,8 @@ fn rule_07_rollout_that_cannot_start_claims_nothing() {
 #[test]
 fn rule_07_younger_unstarted_rollout_yields_claims_to_the_older() {
     let mut sim = Simulation::with_fleet(60, Spec::selecting("[{setWeight: 100}]"));
-    assert_eq!(sim.decide_claims().len(), 40, "the limit of one transaction");
+    sim.batch_size = 1;
+    assert_eq!(sim.decide_claims().len(), 40, "the limit of one decision");
     assert_eq!(
         (sim.more, sim.state.header.runs_started),
         (true, 0),
@@ -183,6 +184,7 @@ fn rule_07_run_from_a_version_without_claims_acquires_them_before_assigning() {
     sim.decide();
     sim.claims = rollout_core::Claims::default();
     let planned = sim.state.planned_members().to_vec();
+    sim.batch_size = 1;
     let first = sim.propose();
     assert!(
         first.has_more && first.commands.iter().all(is_claim_command),
@@ -190,6 +192,7 @@ fn rule_07_run_from_a_version_without_claims_acquires_them_before_assigning() {
     );
     sim.commit(first);
     assert_eq!(sim.state.planned_members(), planned, "the plan is unchanged in the meantime");
+    sim.batch_size = rollout_core::MIN_BATCH_SIZE;
     assert_eq!(sim.decide_commands().len(), 30);
     assert_eq!(sim.claimed_members().len(), 60);
 }

@@ -58,6 +58,7 @@ pub struct Simulation {
     /// The traffic history of each member that has traffic.
     pub traffic: BTreeMap<String, Vec<metrics::Traffic>>,
     pub hub_fresh: bool,
+    pub batch_size: usize,
     pub judging_since: Millis,
     pub now: Millis,
     pub state: RolloutState,
@@ -101,6 +102,7 @@ impl Simulation {
             stubbed_results: BTreeMap::new(),
             traffic: BTreeMap::new(),
             hub_fresh: true,
+            batch_size: rollout_core::MIN_BATCH_SIZE,
             judging_since: 0,
             now: START,
             state: RolloutState::new("checkout", "11e8-b0a7"),
@@ -260,7 +262,7 @@ impl Simulation {
 
     pub fn inputs(&self) -> Inputs {
         Inputs {
-            batch_size: rollout_core::MIN_BATCH_SIZE,
+            batch_size: self.batch_size,
             now: self.now,
             desired: self.desired(),
             members: self.members.clone(),

@@ -162,7 +162,7 @@ fn read_data_dir(dir: &Path) -> Result<Vec<RolloutDecision>> {
         after = items.last().map(|item| item.key.clone());
         for item in items {
             let Some(Key::Decision { uid, .. }) = Key::parse(&item.key) else { continue };
-            let record = serde_json::from_slice(&item.value);
+            let record = serde_json::from_slice(&crate::common::records::to_json(&item.value));
             let record = record.with_context(|| format!("failed to decode record '{}'", item.key))?;
             decisions.push(RolloutDecision { uid: uid.to_owned(), record });
         }
