@@ -70,7 +70,7 @@ async fn name_moves_only_by_rebinding(playground: &Playground, file: &Path) {
         .await;
         let spec = assignment(playground, secret_cluster, "checkout").await.unwrap().spec;
         assert_eq!(
-            (spec.member.as_str(), spec.binding.cluster_id),
+            (spec.member.as_str(), spec.binding.cluster_id.clone()),
             (SECRET, cluster_id(playground, secret_cluster).await)
         );
         // If drift repair had set the image, or the old cluster's state had been kept, this would differ.
