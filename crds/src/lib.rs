@@ -27,10 +27,10 @@ pub use api::runs::{
     DecisionRecord, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails, RunList, RunRecord,
 };
 pub use common::api_level::{AGENT_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL, MANIFESTS_API_LEVEL};
+pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
 pub use common::parsed_size::parsed_size;
-pub use common::shared::Shared;
 pub use common::text::{LOG_HINT, one_line, shorten_message, truncate_middle};
 pub use common::time::{micro_time_from_millis, millis_from_time, time_from_millis};
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};

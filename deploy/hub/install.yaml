@@ -628,7 +628,7 @@ spec:
         - name: CONTROLLER_MEMORY_LIMIT
           valueFrom:
             resourceFieldRef:
-              divisor: "1"
+              divisor: '1'
               resource: limits.memory
         - name: POD_IP
           valueFrom:

@@ -111,7 +111,7 @@ pub enum Error {
 }
 
 /// The result for one assignment.
-pub type Outcome = Result<Acceptance, Error>;
+pub type AcceptResult = Result<Acceptance, Error>;
 
 /// Accepts and stores the assignments of one member.
 pub struct Acceptor {
@@ -147,7 +147,7 @@ impl Acceptor {
     }
 
     /// Accepts one assignment. When this returns `Ok`, the assignment is durable.
-    pub async fn accept(&self, assignment: &RolloutAssignment, source: Source) -> Outcome {
+    pub async fn accept(&self, assignment: &RolloutAssignment, source: Source) -> AcceptResult {
         self.check_member(&assignment.spec)?;
         self.accept_all(&[assignment], source).await?.pop().unwrap_or(Err(Error::TooManyConflicts))
     }
@@ -157,7 +157,7 @@ impl Acceptor {
     /// # Errors
     ///
     /// Fails if the cluster is the wrong one, or if the marks cannot be used.
-    pub async fn accept_all(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<Outcome>, Error> {
+    pub async fn accept_all(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<AcceptResult>, Error> {
         // The webhook of every pod accepts assignments, whether or not the hub has admitted this cluster.
         if batch.iter().any(|assignment| !assignment.spec.binding.cluster_id.is_empty()) {
             let id = self.cluster_id.read().await?;
@@ -256,7 +256,7 @@ impl Acceptor {
         Ok(self.fences.read().await?.marks.is_some_and(|marks| marks.synced))
     }
 
-    async fn try_accept(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<Outcome>, Error> {
+    async fn try_accept(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<AcceptResult>, Error> {
         let stored_marks = self.fences.read().await?;
         let mut marks = match &stored_marks.marks {
             Some(marks) if marks.synced || source == Source::List => marks.clone(),
@@ -300,7 +300,11 @@ impl Acceptor {
         call("read the assignment", self.api.get_opt(&spec.rollout.name)).await.map_err(reject_if_oversized)
     }
 
-    async fn store_assignment(&self, assignment: &RolloutAssignment, current: Option<RolloutAssignment>) -> Outcome {
+    async fn store_assignment(
+        &self,
+        assignment: &RolloutAssignment,
+        current: Option<RolloutAssignment>,
+    ) -> AcceptResult {
         let spec = merge_stored_objects(&assignment.spec, current.as_ref());
         match &current {
             Some(current) if current.spec == spec && Assignment::from_object(current).is_intact => {

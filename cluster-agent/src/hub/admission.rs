@@ -184,7 +184,7 @@ impl Admission {
             let is_own = assignment.spec.member == self.member && assignment.spec.binding.allows(cluster_id);
             Some(is_own.then_some(assignment.spec.binding))
         };
-        let bindings: Option<Vec<crds::Shared<Binding>>> = self.list(own).await.ok()?.into_iter().collect();
+        let bindings: Option<Vec<crds::CopyOnWrite<Binding>>> = self.list(own).await.ok()?.into_iter().collect();
         let serial = bindings?.iter().map(|binding| binding.serial).max()?;
         Some(Binding { serial, cluster_id: cluster_id.to_owned() })
     }

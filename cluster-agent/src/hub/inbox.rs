@@ -17,7 +17,7 @@ const BATCH_BYTES: usize = MIB;
 
 /// An assignment that is not stored yet.
 #[derive(Debug, PartialEq)]
-pub(super) struct Received {
+pub(super) struct ReceivedAssignment {
     pub assignment: RolloutAssignment,
     /// The rollout's fence in the initial list, or the lowest fence if it was not listed. An update that overtakes the
     /// list must not raise the floor above other updates.
@@ -29,7 +29,7 @@ pub(super) struct Received {
 #[derive(Debug, PartialEq)]
 pub(super) enum Work {
     /// Store assignments of distinct rollouts.
-    Accept(Vec<Received>),
+    Accept(Vec<ReceivedAssignment>),
     Synced,
     Upload,
 }
@@ -38,7 +38,7 @@ pub(super) enum Work {
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     /// The latest assignment of each rollout, in order of arrival.
-    assignments: VecDeque<Received>,
+    assignments: VecDeque<ReceivedAssignment>,
     /// At most one `Synced` and one `Upload`, each with the number of assignments that precede it.
     signals: VecDeque<(usize, Work)>,
     is_list_complete: bool,
@@ -54,9 +54,9 @@ impl Inbox {
         if let Some(waiting) = self.assignments.iter_mut().find(|waiting| waiting.assignment.spec.rollout.name == *name)
         {
             self.bytes -= waiting.bytes;
-            *waiting = Received { assignment, listed_fence: listed_fence.max(waiting.listed_fence), bytes };
+            *waiting = ReceivedAssignment { assignment, listed_fence: listed_fence.max(waiting.listed_fence), bytes };
         } else {
-            self.assignments.push_back(Received { assignment, listed_fence, bytes });
+            self.assignments.push_back(ReceivedAssignment { assignment, listed_fence, bytes });
         }
     }
 
@@ -74,7 +74,7 @@ impl Inbox {
 
     /// Returns the next work: rollbacks first, and everything else in order of arrival.
     pub fn pop(&mut self) -> Option<Work> {
-        let is_rollback = |waiting: &Received| waiting.assignment.spec.intent == Intent::Rollback;
+        let is_rollback = |waiting: &ReceivedAssignment| waiting.assignment.spec.intent == Intent::Rollback;
         let has_rollback = self.assignments.iter().any(is_rollback);
         // The memory budget of an agentless member covers one response at a time for the stream.
         let max_batch = if is_agentless() { 1 } else { MAX_BATCH };

@@ -226,7 +226,7 @@ impl AssignmentStream {
     fn handle_acceptance(
         &self,
         assignment: &RolloutAssignment,
-        result: accept::Outcome,
+        result: accept::AcceptResult,
     ) -> Result<IntakeResult, Error> {
         let (error, result) = match result {
             Ok(Acceptance::Stored) => return Ok(IntakeResult::Done),

@@ -17,8 +17,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedManifests, CLUSTER_PLACEHOLDER, Deadline, OnBehalfOf, OnDeadline, OnDrift, PodState, PreviousStateOrigin,
-    Revision, Shared, WorkloadKind, images_hash,
+    AssignedManifests, CLUSTER_PLACEHOLDER, CopyOnWrite, Deadline, OnBehalfOf, OnDeadline, OnDrift, PodState,
+    PreviousStateOrigin, Revision, WorkloadKind, images_hash,
 };
 
 /// The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
@@ -49,9 +49,9 @@ pub struct RolloutAssignmentSpec {
     /// The cluster that the MemberCluster was bound to when the assignment was made. An agent rejects the assignment on
     /// any other cluster, and deletes it once the MemberCluster has a new binding.
     #[serde(default, skip_serializing_if = "crate::Binding::is_unset")]
-    pub binding: Shared<crate::Binding>,
+    pub binding: CopyOnWrite<crate::Binding>,
     /// The rollout on the hub that the assignment belongs to.
-    pub rollout: Shared<AssignedRollout>,
+    pub rollout: CopyOnWrite<AssignedRollout>,
     /// The hash of the payload.
     pub revision: Revision,
     /// The action that the agent should take: Observe, Apply, Rollback or Withdraw.
@@ -61,13 +61,13 @@ pub struct RolloutAssignmentSpec {
     pub fence: Fence,
     /// The target workload and its images. Mutually exclusive with manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub workload: Option<Shared<AssignedWorkload>>,
+    pub workload: Option<CopyOnWrite<AssignedWorkload>>,
     /// The manifests or fields to apply. Mutually exclusive with workload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub manifests: Option<Shared<AssignedManifests>>,
+    pub manifests: Option<CopyOnWrite<AssignedManifests>>,
     /// The member cluster that the target object represents. Set only if the object is on the hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on_behalf_of: Option<Shared<OnBehalfOf>>,
+    pub on_behalf_of: Option<CopyOnWrite<OnBehalfOf>>,
     /// The hash (32 hexadecimal digits) of the previously observed state: the images of all containers, or the snapshot
     /// of the objects. Used only with Apply. If the live state matches neither this hash nor the assigned content, the
     /// agent applies nothing and reports PreviousChanged.
@@ -80,7 +80,7 @@ pub struct RolloutAssignmentSpec {
     /// Set if previous was recorded by a deleted rollout. It is then valid only while the cluster still runs what that
     /// rollout applied. Otherwise the agent restores nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<Shared<PreviousStateOrigin>>,
+    pub inherited: Option<CopyOnWrite<PreviousStateOrigin>>,
     /// Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
     /// Withdraw. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -185,7 +185,7 @@ pub struct PreviousState {
     pub uid: String,
     /// The images of all containers of the workload, including init containers.
     #[schemars(extend("maxProperties" = 64))]
-    pub images: Shared<BTreeMap<String, String>>,
+    pub images: CopyOnWrite<BTreeMap<String, String>>,
     /// Whether the workload was healthy.
     pub healthy: bool,
     /// The name (32 hexadecimal digits) of the snapshot of the objects' previous state. Set only for manifests. The
@@ -397,7 +397,7 @@ pub struct WorkloadObservation {
     pub observed_generation: i64,
     /// The images of all containers, including init containers.
     #[schemars(extend("maxProperties" = 64))]
-    pub images: Shared<BTreeMap<String, String>>,
+    pub images: CopyOnWrite<BTreeMap<String, String>>,
     /// The requested image, by container, if an admission policy in the cluster rewrote it, for example to use a
     /// registry mirror. The stored image is in images.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

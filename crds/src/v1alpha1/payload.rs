@@ -163,7 +163,7 @@ impl From<WorkloadPayload> for Payload {
 /// 128 bits because approvals refer to a revision, so it must be infeasible to craft two payloads with the same one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
-pub struct Revision(#[schemars(length(max = 64))] pub crate::Shared<String>);
+pub struct Revision(#[schemars(length(max = 64))] pub crate::CopyOnWrite<String>);
 
 impl Revision {
     /// Returns the first seven characters, which identify the revision in messages and tables: "ccaf0e5".

@@ -25,7 +25,7 @@ pub struct Claim {
 }
 
 /// The claims in one member. Members with the same claims share one value.
-pub type MemberClaims = crds::Shared<BTreeMap<Target, Claim>>;
+pub type MemberClaims = crds::CopyOnWrite<BTreeMap<Target, Claim>>;
 
 /// The claims by member and target.
 pub type ClaimTable = Map<MemberClaims>;

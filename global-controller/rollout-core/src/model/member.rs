@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec, Shared};
+use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, OnConflict, Stability};
@@ -34,7 +34,7 @@ pub struct MemberRecord {
     /// Set if `previous` is inherited from a deleted rollout, until the agent has applied this rollout's revision. Until
     /// then, `previous` is valid only while the member still runs what the deleted rollout applied (rule 51).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inherited: Option<Shared<PreviousStateOrigin>>,
+    pub inherited: Option<CopyOnWrite<PreviousStateOrigin>>,
     /// Whether anything was applied since `previous` was observed.
     pub updated: UpdateStatus,
     /// Whether a revision has been healthy on the member since it last ran `previous`, in this run or a superseded one.
@@ -42,7 +42,7 @@ pub struct MemberRecord {
     pub replaced_previous: bool,
     /// The containers whose images were assigned since `previous` was observed. A rollback restores these.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub containers: Shared<BTreeSet<String>>,
+    pub containers: CopyOnWrite<BTreeSet<String>>,
     /// Whether the member was unreachable while it was updating.
     #[serde(default)]
     pub outage: Outage,

@@ -9,7 +9,7 @@ use crate::{
     Claim, ClaimTable, Claims, Map, MemberClaims, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target,
     claim_of, targets,
 };
-use crds::Shared;
+use crds::CopyOnWrite;
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub struct Contender<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct ClaimAvailability {
     /// The uncontested members that have unclaimed targets, each with those targets.
-    pub free: Vec<(String, Shared<Vec<Target>>)>,
+    pub free: Vec<(String, CopyOnWrite<Vec<Target>>)>,
     /// The members that other rollouts have claimed, keyed by rollout name.
     pub contested: BTreeMap<String, Vec<String>>,
 }
@@ -46,7 +46,7 @@ impl ClaimAvailability {
                 let held = claims.holder(member, target).filter(|claim| claim.uid != rollout.uid);
                 held.or_else(|| claims.reservation(member, target))
             });
-            let free: Shared<Vec<_>> =
+            let free: CopyOnWrite<Vec<_>> =
                 targets.iter().filter(|target| claims.holder(member, target).is_none()).cloned().collect();
             if let Some(claim) = conflicting_claim {
                 availability.contested.entry(claim.rollout.clone()).or_default().extend_from_slice(group);

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::Hash;
 
 use crds::{
-    AssignedManifests, AssignedRollout, AssignedWorkload, RolloutAssignmentSpec, RolloutAssignmentStatus, Shared,
+    AssignedManifests, AssignedRollout, AssignedWorkload, CopyOnWrite, RolloutAssignmentSpec, RolloutAssignmentStatus,
 };
 use rollout_core::MemberRecord;
 
 /// One shared copy of each value that is in use.
 #[derive(Clone, Debug)]
 pub(super) struct Interner<T> {
-    values: HashSet<Shared<T>>,
+    values: HashSet<CopyOnWrite<T>>,
     /// The size at which unused values are dropped. It is reset to twice the remaining size, so the total cost is linear.
     sweep_at: usize,
 }
@@ -31,13 +31,13 @@ impl<T> PartialEq for Interner<T> {
 
 impl<T: Clone + Eq + Hash> Interner<T> {
     /// Replaces a value, if there is one, with the shared copy.
-    pub fn intern(&mut self, value: Option<&mut Shared<T>>) {
+    pub fn intern(&mut self, value: Option<&mut CopyOnWrite<T>>) {
         let Some(value) = value else { return };
         if let Some(shared) = self.values.get(value) {
             return value.clone_from(shared);
         }
         if self.values.len() >= self.sweep_at {
-            self.values.retain(Shared::has_clones);
+            self.values.retain(CopyOnWrite::has_clones);
             self.sweep_at = 2 * self.values.len();
         }
         self.values.insert(value.clone());
@@ -66,7 +66,7 @@ impl RecordInterner {
         self.images.intern(spec.previous.as_mut().map(|previous| &mut previous.images));
     }
 
-    pub fn intern_report(&mut self, rollout: &mut Shared<AssignedRollout>, status: &mut RolloutAssignmentStatus) {
+    pub fn intern_report(&mut self, rollout: &mut CopyOnWrite<AssignedRollout>, status: &mut RolloutAssignmentStatus) {
         self.rollouts.intern(Some(rollout));
         self.images.intern(status.workload.as_mut().map(|workload| &mut workload.images));
     }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crds::{AssignedRollout, Shared};
+use crds::{AssignedRollout, CopyOnWrite};
 use rollout_core::{Map, MapEntry};
 
 /// An assignment or a report.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row<V> {
-    pub rollout: Shared<AssignedRollout>,
+    pub rollout: CopyOnWrite<AssignedRollout>,
     /// The store revision of the key.
     pub revision: u64,
     entry: MapEntry<V>,
@@ -60,7 +60,7 @@ impl<V> MemberTable<V> {
         &mut self,
         member: &str,
         name: &str,
-        value: Option<(Shared<AssignedRollout>, V)>,
+        value: Option<(CopyOnWrite<AssignedRollout>, V)>,
         revision: u64,
     ) -> Vec<String> {
         let rows = self.by_member.entry(member.to_owned()).or_default();

@@ -10,7 +10,7 @@ use rollout_core::{MemberInfo, MemberPhase};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{Grouping, Row, Sort, State, label_text, natural_order};
+use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order};
 use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error, version_of};
 use crate::cache::Snapshot;
 
@@ -43,7 +43,7 @@ pub(super) struct Placement<'a> {
     snapshot: &'a Snapshot,
     /// The report for the current assignment.
     report: Option<&'a RolloutAssignmentStatus>,
-    state: State,
+    state: DisplayState,
     version: Option<String>,
 }
 
@@ -126,15 +126,15 @@ impl<'a> Placement<'a> {
 
 /// Returns the state of a reachable member. A healthy report alone does not make it updated, because the report may be
 /// for an earlier run or for a rollback.
-pub(super) fn progress_state(phase: MemberPhase, outcome: Option<ReportOutcome>) -> State {
+pub(super) fn progress_state(phase: MemberPhase, outcome: Option<ReportOutcome>) -> DisplayState {
     match (phase, outcome) {
-        (MemberPhase::Skipped, _) => State::Pending,
-        (_, Some(outcome)) if is_error(outcome) => State::Attention,
-        (MemberPhase::Unhealthy { .. }, _) => State::Attention,
-        (MemberPhase::Healthy { .. }, Some(ReportOutcome::Healthy)) => State::Updated,
-        (MemberPhase::RolledBack { .. }, _) => State::RolledBack,
-        (MemberPhase::Planned | MemberPhase::Observing | MemberPhase::Withdrawing, _) => State::Pending,
-        _ => State::Updating,
+        (MemberPhase::Skipped, _) => DisplayState::Pending,
+        (_, Some(outcome)) if is_error(outcome) => DisplayState::Attention,
+        (MemberPhase::Unhealthy { .. }, _) => DisplayState::Attention,
+        (MemberPhase::Healthy { .. }, Some(ReportOutcome::Healthy)) => DisplayState::Updated,
+        (MemberPhase::RolledBack { .. }, _) => DisplayState::RolledBack,
+        (MemberPhase::Planned | MemberPhase::Observing | MemberPhase::Withdrawing, _) => DisplayState::Pending,
+        _ => DisplayState::Updating,
     }
 }
 
@@ -143,7 +143,7 @@ impl Row for Placement<'_> {
         self.name
     }
 
-    fn state(&self) -> State {
+    fn state(&self) -> DisplayState {
         self.state
     }
 
@@ -169,14 +169,14 @@ impl Row for Placement<'_> {
 pub(super) struct GroupTotals {
     value: String,
     total: usize,
-    states: BTreeMap<State, usize>,
+    states: BTreeMap<DisplayState, usize>,
     /// The most common versions, as (version, members). The version is null if it is unknown.
     versions: Vec<(Option<String>, usize)>,
 }
 
 /// Returns the totals of each group that has members, in the order of the stages or by label value.
 pub(super) fn group_totals(snapshot: &Snapshot, grouping: &Grouping) -> Vec<GroupTotals> {
-    let mut groups = BTreeMap::<&str, (BTreeMap<State, usize>, BTreeMap<_, usize>)>::new();
+    let mut groups = BTreeMap::<&str, (BTreeMap<DisplayState, usize>, BTreeMap<_, usize>)>::new();
     for placement in placements(snapshot) {
         let (states, versions) = groups.entry(placement.group(grouping)).or_default();
         *states.entry(placement.state).or_default() += 1;

@@ -36,7 +36,7 @@ pub(crate) enum PageKind {
 pub(crate) struct PageQuery {
     pub watch: bool,
     pub(super) search: Search,
-    pub(super) state: Option<State>,
+    pub(super) state: Option<DisplayState>,
     pub(super) sort: Sort,
     pub(super) reverse: bool,
     pub(super) offset: usize,
@@ -49,7 +49,7 @@ pub(crate) struct PageQuery {
 /// The state of a row, most urgent first. Each table uses some of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum State {
+pub(super) enum DisplayState {
     Attention,
     Approval,
     Unreachable,
@@ -142,7 +142,7 @@ pub(super) fn label_text(labels: &BTreeMap<String, String>) -> String {
 /// A row of a table.
 pub(super) trait Row {
     fn name(&self) -> &str;
-    fn state(&self) -> State;
+    fn state(&self) -> DisplayState;
     /// Returns the searchable text other than the name.
     fn search_text(&self) -> String;
     /// Compares by a column other than the name and the state.
@@ -163,7 +163,7 @@ pub(super) fn natural_order(left: &str, right: &str) -> Ordering {
 pub(super) struct Table<R> {
     pub rows: Vec<R>,
     /// The number of rows that match the search, by state.
-    states: BTreeMap<State, usize>,
+    states: BTreeMap<DisplayState, usize>,
     /// The number of rows that match the search and the state.
     total: usize,
     offset: usize,

@@ -14,7 +14,7 @@ use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, Run}
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{Row, Sort, State, label_text, natural_order};
+use super::query::{DisplayState, Row, Sort, label_text, natural_order};
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
 use crate::server::auth::visibility::Visibility;
@@ -34,7 +34,7 @@ pub(super) struct RolloutView {
     /// `metadata.uid`, used in links to the rollout's runs.
     pub uid: String,
     pub labels: BTreeMap<String, String>,
-    pub state: State,
+    pub state: DisplayState,
     /// The message of the `Degraded` condition, if it is true.
     pub degraded: Option<String>,
     /// The image tags of `workload`, or else the abbreviated revision.
@@ -167,17 +167,17 @@ fn message_if_true<'a>(
     computed.map(|one| &one.message).or(published.map(|one| &one.message))
 }
 
-fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> State {
+fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> DisplayState {
     match status.phase {
         _ if ["Stalled", "Degraded"].iter().any(|kind| message_if_true(status, conditions, kind).is_some()) => {
-            State::Attention
+            DisplayState::Attention
         }
-        _ if status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval") => State::Approval,
-        Some(Phase::Holding | Phase::RollingBack | Phase::RolledBack | Phase::Failed) => State::Attention,
-        Some(Phase::Progressing | Phase::Verifying) => State::Updating,
-        Some(Phase::Paused) => State::Paused,
-        Some(Phase::Succeeded) => State::Updated,
-        Some(Phase::Pending) | None => State::Pending,
+        _ if status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "Approval") => DisplayState::Approval,
+        Some(Phase::Holding | Phase::RollingBack | Phase::RolledBack | Phase::Failed) => DisplayState::Attention,
+        Some(Phase::Progressing | Phase::Verifying) => DisplayState::Updating,
+        Some(Phase::Paused) => DisplayState::Paused,
+        Some(Phase::Succeeded) => DisplayState::Updated,
+        Some(Phase::Pending) | None => DisplayState::Pending,
     }
 }
 
@@ -186,7 +186,7 @@ impl Row for Arc<RolloutView> {
         &self.name
     }
 
-    fn state(&self) -> State {
+    fn state(&self) -> DisplayState {
         self.state
     }
 
@@ -239,11 +239,11 @@ pub(super) fn is_error(outcome: ReportOutcome) -> bool {
 }
 
 /// Returns the state of a member whose reports may be out of date, or `None` if its agent works.
-pub(super) fn connection_state(info: &MemberInfo) -> Option<State> {
+pub(super) fn connection_state(info: &MemberInfo) -> Option<DisplayState> {
     match info.reachable {
-        Reachability::Unreachable => Some(State::Unreachable),
-        _ if info.problem.is_some() => Some(State::Attention),
-        Reachability::Unknown => Some(State::Unknown),
+        Reachability::Unreachable => Some(DisplayState::Unreachable),
+        _ if info.problem.is_some() => Some(DisplayState::Attention),
+        Reachability::Unknown => Some(DisplayState::Unknown),
         Reachability::Reachable => None,
     }
 }
@@ -308,11 +308,11 @@ impl Row for ClusterRow<'_> {
         self.name
     }
 
-    fn state(&self) -> State {
+    fn state(&self) -> DisplayState {
         connection_state(self.info).unwrap_or(match self.assignments {
-            AssignmentCounts { errors: 1.., .. } => State::Attention,
-            AssignmentCounts { updating: 1.., .. } => State::Updating,
-            _ => State::Reachable,
+            AssignmentCounts { errors: 1.., .. } => DisplayState::Attention,
+            AssignmentCounts { updating: 1.., .. } => DisplayState::Updating,
+            _ => DisplayState::Reachable,
         })
     }
 

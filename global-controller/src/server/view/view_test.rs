@@ -4,7 +4,7 @@ use axum::extract::Query;
 use crds::{Fence, MemberCluster, Report, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::MemberPhase;
 
-use super::query::{Grouping, State};
+use super::query::{DisplayState, Grouping};
 use super::*;
 use crate::cache::hub::{HubRollout, RawObject};
 use crate::common::keys;
@@ -134,7 +134,7 @@ fn rollouts_are_searched_sorted_and_paged_with_attention_first() {
 
 #[test]
 fn list_that_runs_out_of_time_uses_the_hub_status_until_the_next_refresh() {
-    for (observed_generation, first_state) in [(2, State::Paused), (1, State::Pending)] {
+    for (observed_generation, first_state) in [(2, DisplayState::Paused), (1, DisplayState::Pending)] {
         let caches = caches(&member_names(1));
         let metadata = json!({"name": "checkout", "uid": "u", "resourceVersion": "1", "generation": 2});
         let status = crds::ClusterScopeRolloutStatus {
@@ -150,7 +150,7 @@ fn list_that_runs_out_of_time_uses_the_hub_status_until_the_next_refresh() {
             index.apply_changes();
             (index.generation_of(&PageKind::Rollouts), index.rollouts(&Visibility::All, limit)[0].state)
         });
-        assert_eq!([first.1, second.1], [first_state, State::Pending]);
+        assert_eq!([first.1, second.1], [first_state, DisplayState::Pending]);
         assert_eq!(first.0 == second.0, first.1 == second.1, "only an incomplete list is computed again");
     }
 }
@@ -209,12 +209,12 @@ fn unrelated_changes_recompute_no_rollout() {
 fn member_is_updated_only_if_it_is_healthy_in_the_latest_run() {
     let healthy = Some(ReportOutcome::Healthy);
     for (phase, outcome, state) in [
-        (MemberPhase::Healthy { since: 0 }, healthy, State::Updated),
-        (MemberPhase::Healthy { since: 0 }, None, State::Updating),
-        (MemberPhase::Healthy { since: 0 }, Some(ReportOutcome::Drifted), State::Attention),
-        (MemberPhase::Planned, healthy, State::Pending),
-        (MemberPhase::RolledBack { since: 0 }, healthy, State::RolledBack),
-        (MemberPhase::Skipped, Some(ReportOutcome::WorkloadMissing), State::Pending),
+        (MemberPhase::Healthy { since: 0 }, healthy, DisplayState::Updated),
+        (MemberPhase::Healthy { since: 0 }, None, DisplayState::Updating),
+        (MemberPhase::Healthy { since: 0 }, Some(ReportOutcome::Drifted), DisplayState::Attention),
+        (MemberPhase::Planned, healthy, DisplayState::Pending),
+        (MemberPhase::RolledBack { since: 0 }, healthy, DisplayState::RolledBack),
+        (MemberPhase::Skipped, Some(ReportOutcome::WorkloadMissing), DisplayState::Pending),
     ] {
         assert_eq!(placement::progress_state(phase, outcome), state, "{phase:?} {outcome:?}");
     }
