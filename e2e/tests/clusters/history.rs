@@ -66,7 +66,7 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     let url = controllers::dashboard_url(&playground);
     eventually("the rollout to be deleted", || async {
         let remaining = reqwest::get(format!("{url}/api/v1/rollouts")).await?.text().await?;
-        Ok(if !remaining.contains("checkout") { Ok(()) } else { Err(remaining) })
+        Ok(if remaining.contains("checkout") { Err(remaining) } else { Ok(()) })
     })
     .await;
     let runs: RunList =
