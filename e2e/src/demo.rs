@@ -132,7 +132,7 @@ pub async fn serve_dashboard(playground: &Playground) -> Result<(Child, String)>
     let controller = playground.controllers().into_iter().min_by_key(|(id, _)| Some(id) == leader.as_ref());
     let (_, controller) = controller.context("the playground has no controllers")?;
     let (process, url) = playground.plugin().start(&["dashboard", "--port=0", "--controller", &controller]).await?;
-    ensure!(!url.is_empty(), "kubectl clusterrollout dashboard printed no URL");
+    ensure!(!url.is_empty(), "the dashboard command printed no URL");
     Ok((process, url))
 }
 

@@ -79,9 +79,15 @@ function isInRollbackWindow({ outcome, decisions }) {
   return outcome === "Succeeded" && last?.reason === "RollbackWindowStarted";
 }
 
+// `finishedAt` is rounded down to a second, and a whole rollback can fit into that second.
+function finishTime({ finishedAt, decisions }) {
+  const second = Date.parse(finishedAt);
+  return Math.max(second, decisions.findLast(({ at }) => at < second + 1000)?.at ?? 0);
+}
+
 function draw(details) {
   const started = Date.parse(details.startedAt);
-  const finished = details.finishedAt ? Date.parse(details.finishedAt) : null;
+  const finished = details.finishedAt ? finishTime(details) : null;
   const end = finished ?? Math.max(Date.now(), details.decisions.at(-1)?.at ?? 0);
   setText(byId("run-heading"), `${details.rollout}, run ${details.run}`);
   byId("back").href = viewLink({ rollout: details.rollout });

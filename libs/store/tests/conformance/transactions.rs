@@ -73,7 +73,7 @@ pub async fn transaction_limits_are_enforced<B: Backend>() {
     let conditions = |count: usize| (0..count).map(|n| absent(&format!("c{n}"))).collect::<Vec<_>>();
     let invalid_transactions = [
         (vec![], puts(store.max_operations() + 1)),
-        (conditions(51), puts(50)),
+        (conditions(51), puts(store.max_operations() - 50)),
         (vec![], vec![put("a", "1"), delete("a")]),
         (vec![], vec![put("a", &"x".repeat(MAX_TXN_BYTES))]),
         (vec![], vec![put("", "1")]),
@@ -85,7 +85,7 @@ pub async fn transaction_limits_are_enforced<B: Backend>() {
     }
     assert!(store.range("", None, 1).await.unwrap().items.is_empty());
     commit_txn(&store, vec![], puts(store.max_operations())).await;
-    commit_txn(&store, conditions(50), puts(50)).await;
+    commit_txn(&store, conditions(50), puts(store.max_operations() - 50)).await;
     let longest = |n: usize| format!("{n:03}{}", "k".repeat(MAX_KEY_BYTES - 3));
     let value = "x".repeat(18 * 1024);
     let when = (0..50).map(|n| absent(&longest(n))).collect();
