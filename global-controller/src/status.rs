@@ -150,13 +150,13 @@ impl<'a> Publisher<'a> {
             Some((changes.next(DEBOUNCE, None).await, changes))
         });
         let mut changes = std::pin::pin!(changes);
-        let mut resync_at = Instant::now();
+        let (mut resync_at, mut is_first) = (Instant::now(), true);
         // Catch up first, so that stale state does not overwrite what the previous leader published.
         mirror::catch_up(&self.caches.mirror, store).await;
         loop {
             let next =
                 self.waiting_retries().map(|(_, at)| at).chain(self.pacer.next_turn()).fold(resync_at, Instant::min);
-            let dirty = tokio::select! {
+            let mut dirty = tokio::select! {
                 Some(dirty) = changes.next() => dirty,
                 () = tokio::time::sleep_until(next) => DirtySet::default(),
                 Some(result) = self.writes.next() => {
@@ -170,6 +170,7 @@ impl<'a> Publisher<'a> {
             if resync {
                 resync_at = now + RESYNC_INTERVAL;
             }
+            dirty.everything |= std::mem::take(&mut is_first);
             for object in self.affected_objects(lane, dirty, resync, now) {
                 self.start_write(object);
             }
@@ -188,22 +189,26 @@ impl<'a> Publisher<'a> {
     }
 
     fn affected_objects(&mut self, lane: Lane, mut dirty: DirtySet, resync: bool, now: Instant) -> BTreeSet<ObjectKey> {
-        dirty.everything |= resync || dirty.leader;
+        dirty.everything |= dirty.leader;
+        let includes_all = resync || dirty.everything;
         let due = self.waiting_retries().filter(|(_, at)| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<ObjectKey> = due.collect();
         if lane == Lane::Members {
             let hub = self.caches.hub.read();
             let members =
-                if dirty.everything { hub.members().map(|(name, _)| name.clone()).collect() } else { dirty.members };
+                if includes_all { hub.members().map(|(name, _)| name.clone()).collect() } else { dirty.members };
             objects.extend(members.into_iter().map(ObjectKey::Member));
             return objects;
+        }
+        if resync {
+            self.pacer.resync(self.caches.rollout_uids());
         }
         let mut rollouts = self.tracker.affected_rollouts(self.caches, &dirty);
         rollouts.retain(|uid| self.pacer.admit(self.caches, uid));
         objects.extend(rollouts.into_iter().chain(self.pacer.take_due(self.caches, now)).map(ObjectKey::Rollout));
         let hub = self.caches.hub.read();
         let with_actions: Vec<String> =
-            if dirty.everything { hub.actions().rollout_uids().cloned().collect() } else { Vec::new() };
+            if includes_all { hub.actions().rollout_uids().cloned().collect() } else { Vec::new() };
         for uid in dirty.rollouts.iter().chain(&with_actions) {
             let pending = hub.actions().for_rollout(uid).filter(|action| !has_outcome(action));
             objects.extend(pending.map(|action| ObjectKey::Action(action.name_any())));

@@ -68,14 +68,17 @@ impl Inbox {
         }
     }
 
+    pub fn has_rollback(&self) -> bool {
+        self.assignments.iter().any(is_rollback)
+    }
+
     pub fn is_full(&self) -> bool {
         self.bytes >= if is_agentless() { MAX_AGENTLESS_BYTES } else { MAX_BYTES }
     }
 
     /// Returns the next work: rollbacks first, and everything else in order of arrival.
     pub fn pop(&mut self) -> Option<Work> {
-        let is_rollback = |waiting: &ReceivedAssignment| waiting.assignment.spec.intent == Intent::Rollback;
-        let has_rollback = self.assignments.iter().any(is_rollback);
+        let has_rollback = self.has_rollback();
         // The memory budget of an agentless member covers one response at a time for the stream.
         let max_batch = if is_agentless() { 1 } else { MAX_BATCH };
         let (mut batch, bytes_before) = (Vec::new(), self.bytes);
@@ -97,6 +100,10 @@ impl Inbox {
         }
         Some(Work::Accept(batch))
     }
+}
+
+fn is_rollback(waiting: &ReceivedAssignment) -> bool {
+    waiting.assignment.spec.intent == Intent::Rollback
 }
 
 fn is_agentless() -> bool {

@@ -30,6 +30,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum time to wait for the local cache to sync. No assignment is stored in the meantime, and the sync either
 /// finishes sooner or is failing.
 const CACHE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long assignments other than rollbacks are still stored after a stream has ended. The agent cannot hear of an abort
+/// until it reconnects, and the next stream sends the rest again.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason that a stream ended.
 #[derive(Debug, thiserror::Error)]
@@ -62,8 +65,8 @@ struct SharedInbox {
     inbox: Mutex<Inbox>,
     pushed: Notify,
     popped: Notify,
-    /// The reason that reading has ended.
-    end: Mutex<Option<Error>>,
+    /// The reason that reading has ended, and the time.
+    end: Mutex<Option<(Error, Instant)>>,
 }
 
 /// The assignment stream and its dependencies.
@@ -119,7 +122,7 @@ impl AssignmentStream {
         let read = async {
             let Err(error) = self.read_events(response, link, &shared).await;
             // What has arrived is still stored, because the hub may stay unreachable.
-            *shared.end.lock() = Some(error);
+            *shared.end.lock() = Some((error, Instant::now()));
             shared.pushed.notify_one();
             std::future::pending().await
         };
@@ -206,11 +209,16 @@ impl AssignmentStream {
 
     async fn next_work(&self, shared: &SharedInbox, progress: &StreamProgress) -> Result<Work, Error> {
         loop {
+            if let Some((error, _)) =
+                shared.end.lock().take_if(|(_, at)| at.elapsed() > DRAIN_TIMEOUT && !shared.inbox.lock().has_rollback())
+            {
+                return Err(error);
+            }
             if let Some(work) = shared.inbox.lock().pop() {
                 shared.popped.notify_one();
                 return Ok(work);
             }
-            if let Some(error) = shared.end.lock().take() {
+            if let Some((error, _)) = shared.end.lock().take() {
                 return Err(error);
             }
             tokio::select! {

@@ -42,7 +42,21 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
         };
         fleet.supervise(phase).await?;
     }
+    fleet.supervise(measure_gated_services(&fleet)).await?;
     fleet.keep_if_requested().await;
+    Ok(())
+}
+
+/// Rolls out all services, each with a gate on every member. They all read the metrics of [`NAME`].
+async fn measure_gated_services(fleet: &Fleet) -> Result<()> {
+    let analysis = json!({"successRate": {
+        "good": r#"sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout",code!~"5.."}[{{window}}]))"#,
+        "total": r#"sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout"}[{{window}}]))"#,
+    }});
+    let meter = fleet.meter();
+    fleet.apply_gated_services("v2", Some(&analysis), 60).await?;
+    fleet.wait_for_services("v2").await?;
+    print_row("rollout to all with a 60s gate: Succeeded", meter.read());
     Ok(())
 }
 

@@ -55,13 +55,21 @@ impl Fleet {
     }
 
     pub async fn apply_services(&self, version: &str) -> Result<()> {
+        self.apply_gated_services(version, None, 0).await
+    }
+
+    /// Applies all services with a pause of `pause` seconds.
+    pub async fn apply_gated_services(&self, version: &str, analysis: Option<&Value>, pause: u32) -> Result<()> {
         let (members, selected) = (self.arguments.members.get(), self.arguments.selected());
         for_each_index(self.arguments.rollouts.get(), |index| async move {
             let (name, group) = (service_name(index), (index % (members / selected)).to_string());
             let labels = if selected < members { json!({"group": group}) } else { json!({"fake": "true"}) };
             let mut spec = payload(&name, version, self.arguments.manifests);
             spec["clusterSelector"] = json!({"matchLabels": labels});
-            self.apply(&name, spec, 0).await
+            if let Some(analysis) = analysis {
+                spec["analysis"] = analysis.clone();
+            }
+            self.apply(&name, spec, pause).await
         })
         .await
     }

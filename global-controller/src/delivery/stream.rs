@@ -212,8 +212,7 @@ impl<S: Subscriber> Stream<S> {
             return Err(StreamEnd);
         }
         let Some(batch) = self.take_assignments() else {
-            let revision = mirror.read().consistent_from;
-            mirror.wait_for(revision).await;
+            mirror.wait_until_consistent().await;
             return Ok(());
         };
         if batch.is_empty() && std::mem::replace(&mut self.due, Due::Nothing) == Due::Status {

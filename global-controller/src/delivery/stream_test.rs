@@ -69,6 +69,21 @@ async fn stream_sends_current_assignments_then_synced_then_each_change_once() {
     replica.close().await;
 }
 
+/// An agent takes the list before `Synced` as complete.
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_waits_while_the_mirror_reloads() {
+    let mut replica = replica_with(vec![assignment("a", EPOCH, &json!({}))]).await;
+    replica.freeze_mirror().await;
+    let mut reloaded = replica.caches.mirror.read().clone();
+    reloaded.revision += 1;
+    replica.caches.mirror.release_for_reload();
+    let mut lines = open(&replica, "m1").await;
+    assert_eq!(lines.next().now_or_never(), None);
+    replica.caches.mirror.replace(reloaded);
+    assert_eq!([next_event(&mut lines).await, next_event(&mut lines).await].map(Option::unwrap), ["a", "Synced"]);
+    replica.close().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_49_unsupported_assignments_are_not_sent() {
     let info = json!({"agentVersion": "0.1.0", "kubernetesVersion": "v1.30.0", "nodes": 1, "readyNodes": 1,

@@ -8,11 +8,13 @@ use serde_json::json;
 
 use super::*;
 use crate::common::keys;
-use crate::common::records::{HubMarker, HubRecord, HubRestore, ReachabilityRecord, RecoveryCause, RecoveryRecord};
+use crate::common::records::{
+    HubMarker, HubRecord, HubRestore, ReachabilityRecord, RecoveryCause, RecoveryRecord, put,
+};
 use crate::status::history;
-use crate::testing::environment::with_timeout;
+use crate::testing::environment::{member_names, with_timeout};
 use crate::testing::hub::FakeHub;
-use crate::testing::objects::{EPOCH, MEMBERS, checkout};
+use crate::testing::objects::{EPOCH, MEMBERS, checkout, config_map};
 use crate::testing::replica::{DEPOSED_FENCE, TestReplica};
 
 /// Returns a replica with an epoch, all members reachable, and the patched rollout on the hub.
@@ -81,6 +83,34 @@ async fn no_decision_before_finalizer_is_added() {
     replica.set_rollouts(vec![checkout(&json!({}))]);
     reconcile_until_idle(&replica).await;
     assert_eq!(replica.caches.mirror.read().assignments_by_rollout("u")["m1"].fence.epoch, EPOCH);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_decision_is_retried_with_a_small_batch() {
+    let members = member_names(MAX_BATCH_SIZE);
+    let info = crds::AgentInfo { api_level: crds::AGENT_API_LEVEL, ..crds::AgentInfo::default() };
+    let reachable = ReachabilityRecord { reachable: true, since: 1, last_seen: 1 };
+    let records =
+        members.iter().flat_map(|name| [put(keys::info(name), &info), put(keys::reachability(name), &reachable)]);
+    let replica = TestReplica::with_records(records.map(Result::unwrap).collect()).await;
+    // Every assignment has a copy of these 8 kB, which do not compress.
+    let checks = (0..8).map(|check| {
+        let text: String = (0..30).map(|part| crds::short_sha256(&format!("{check}/{part}"))).collect();
+        json!({"apiVersion": "v1", "kind": format!("Kind{check}"), "current": format!("status.id == '{text}'")})
+    });
+    let rollout = checkout(&json!({"spec": {
+        "targetClusters": members, "workload": null, "manifests": [config_map("red")],
+        "healthCheckExprs": checks.collect::<Vec<_>>(), "rolloutStrategy": {"canary": {"steps": [{"setWeight": 100}]}},
+    }}));
+    replica.caches.hub.update(|hub| hub.populate(vec![rollout], &members));
+    let mut driver = driver(&replica);
+    for _ in 0..MAX_BATCH_SIZE / MIN_BATCH_SIZE + 4 {
+        reconcile_once(&mut driver).await;
+    }
+    assert!(driver.rollouts["u"].needs_small_batches);
+    assert_eq!(replica.caches.mirror.read().assignments_by_rollout("u").len(), members.len());
+    drop(driver);
     replica.close().await;
 }
 

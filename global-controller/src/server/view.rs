@@ -180,6 +180,8 @@ impl DashboardView {
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
+        // A reloading mirror has no assignments or reports. Watchers see their page age meanwhile.
+        self.caches.mirror.wait_until_consistent().await;
         run_blocking(move || {
             let ((index, budget), started) = (&mut *worker, Instant::now());
             index.apply_changes();

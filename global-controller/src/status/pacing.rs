@@ -1,7 +1,7 @@
 //! Paces the statuses in which only progress has changed, so that the work for the controller and the hub is bounded
 //! however many members report (rule 61).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ use crate::cache::Caches;
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The additional delay per member of the rollout. A status takes about 2 µs per member to compute.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
+/// While changed rollouts are waiting, the resync gets one in this many turns.
+const RESYNC_TURN_INTERVAL: u64 = 4;
 
 /// The rollouts whose status waits for its turn.
 #[derive(Default)]
@@ -20,7 +22,10 @@ pub(super) struct Pacer {
     /// The [`milestone`] at which each rollout was last admitted, by UID.
     milestones: BTreeMap<String, u64>,
     waiting: VecDeque<String>,
+    /// The rollouts that wait only for the periodic resync.
+    resyncing: VecDeque<String>,
     next_turn: Option<Instant>,
+    turns: u64,
 }
 
 impl Pacer {
@@ -37,14 +42,24 @@ impl Pacer {
         is_new
     }
 
+    /// Queues unchanged rollouts. Those that an earlier resync has not reached yet keep their place.
+    pub fn resync(&mut self, mut uids: BTreeSet<String>) {
+        self.resyncing.retain(|uid| uids.remove(uid));
+        self.resyncing.extend(uids);
+    }
+
     /// Returns the time of the next turn, if a rollout is waiting.
     pub fn next_turn(&self) -> Option<Instant> {
-        self.next_turn.filter(|_| !self.waiting.is_empty())
+        self.next_turn.filter(|_| !self.waiting.is_empty() || !self.resyncing.is_empty())
     }
 
     /// Removes the rollout that has waited longest, if its turn has come.
     pub fn take_due(&mut self, caches: &Caches, now: Instant) -> Option<String> {
-        let uid = self.waiting.pop_front_if(|_| self.next_turn.is_none_or(|at| at <= now))?;
+        let is_resync_turn =
+            self.turns % RESYNC_TURN_INTERVAL == RESYNC_TURN_INTERVAL - 1 && !self.resyncing.is_empty();
+        let queue = if self.waiting.is_empty() || is_resync_turn { &mut self.resyncing } else { &mut self.waiting };
+        let uid = queue.pop_front_if(|_| self.next_turn.is_none_or(|at| at <= now))?;
+        self.turns += 1;
         let members = caches.mirror.read().rollout(&uid).map_or(0, |stored| stored.state.planned_members().len());
         self.next_turn = Some(now + INTERVAL + INTERVAL_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX));
         Some(uid)
@@ -63,4 +78,19 @@ fn milestone(caches: &Caches, uid: &str) -> Option<u64> {
         state.run().map(|run| (run.number, run.stage_index, run.step, run.phase.as_str())).hash(&mut hasher);
     }
     Some(hasher.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_overtake_the_resync_without_starving_it() {
+        let caches = crate::testing::environment::caches(&[]);
+        let mut pacer = Pacer::default();
+        pacer.resync(["x", "y"].map(String::from).into());
+        pacer.waiting.extend(["a", "b", "c", "d"].map(String::from));
+        let turns = (0..).map_while(|turn| pacer.take_due(&caches, Instant::now() + INTERVAL * turn));
+        assert_eq!(turns.collect::<String>(), "abcxdy");
+    }
 }

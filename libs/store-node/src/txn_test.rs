@@ -7,7 +7,7 @@ fn put(key: &str, value: &[u8]) -> Op {
 }
 
 #[test]
-fn more_than_100_operations_are_rejected() {
+fn too_many_operations_are_rejected() {
     let ops = |count: usize| (0..count).map(|n| put(&format!("k{n}"), b"v")).collect::<Vec<_>>();
     let when = vec![Precondition::Absent { key: "a".into() }];
     assert!(Txn::new(None, when.clone(), ops(MAX_OPERATIONS - 1)).is_ok());

@@ -41,7 +41,7 @@ impl SharedMirror {
     }
 
     /// See [`Mirror::release_for_reload`].
-    pub(super) fn release_for_reload(&self) {
+    pub fn release_for_reload(&self) {
         self.mirror.write().release_for_reload();
     }
 
@@ -73,6 +73,18 @@ impl SharedMirror {
         let mut revisions = self.revision.subscribe();
         // The sender lives as long as `self`.
         let _ = revisions.wait_for(|reached| *reached >= revision).await;
+    }
+
+    /// Waits until a reload in progress has finished.
+    pub async fn wait_until_consistent(&self) {
+        while let Some(revision) = self.read_inconsistent_until() {
+            self.wait_for(revision).await;
+        }
+    }
+
+    fn read_inconsistent_until(&self) -> Option<u64> {
+        let mirror = self.read();
+        (!mirror.is_consistent()).then_some(mirror.consistent_from)
     }
 
     fn update(&self, change: impl FnOnce(&mut Mirror) -> Vec<Notification>) {

@@ -246,7 +246,7 @@ fn preview_rollout(
     extra_members: &[MemberCluster],
     with_back_test: bool,
 ) -> Result<Preview, ErrorResponse> {
-    if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() {
+    if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
     }

@@ -213,7 +213,9 @@ impl Index {
         let views = objects.iter().filter_map(|object| {
             let published =
                 object.status.as_ref().filter(|status| object.metadata.generation == Some(status.observed_generation));
-            let Some(status) = published.filter(|_| is_hub_fresh && started.elapsed() >= time_limit) else {
+            let is_cached = object.metadata.uid.as_ref().is_some_and(|uid| self.rollouts.contains_key(uid));
+            let Some(status) = published.filter(|_| !is_cached && is_hub_fresh && started.elapsed() >= time_limit)
+            else {
                 return self.view_of(object);
             };
             self.has_deferred_rows = true;

@@ -10,7 +10,7 @@ use rollout_core::{MemberInfo, MemberPhase};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order};
+use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order, version_text};
 use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error, version_of};
 use crate::cache::Snapshot;
 
@@ -149,10 +149,10 @@ impl Row for Placement<'_> {
 
     fn search_text(&self) -> String {
         format!(
-            "{}stage={} version={} {} {} {}",
+            "{}stage={} {}{} {} {}",
             label_text(&self.info.labels),
             self.group(&Grouping::Stage),
-            self.version.as_deref().unwrap_or("unknown"),
+            version_text(self.version.as_deref().unwrap_or("unknown")),
             self.images().join(" "),
             self.report.map_or("", |report| report.outcome.as_str()),
             self.message()

@@ -139,6 +139,11 @@ pub(super) fn label_text(labels: &BTreeMap<String, String>) -> String {
     labels.iter().flat_map(|(key, value)| [key, "=", value, " "]).collect()
 }
 
+/// Formats a version for [`Row::search_text`]. The version of several containers, such as `v2,v3`, also matches each tag.
+pub(super) fn version_text(version: &str) -> String {
+    version.split(',').chain([version]).flat_map(|tag| ["version=", tag, " "]).collect()
+}
+
 /// A row of a table.
 pub(super) trait Row {
     fn name(&self) -> &str;

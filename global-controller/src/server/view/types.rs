@@ -14,7 +14,7 @@ use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, Run}
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{DisplayState, Row, Sort, label_text, natural_order};
+use super::query::{DisplayState, Row, Sort, label_text, natural_order, version_text};
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
 use crate::server::auth::visibility::Visibility;
@@ -194,7 +194,7 @@ impl Row for Arc<RolloutView> {
         let mut words = vec![label_text(&self.labels), self.subject(), format!("stage={}", self.stage)];
         words.extend(self.workload.iter().flat_map(|workload| workload.images.values()).chain(&self.objects).cloned());
         words.extend(self.phase.map(|phase| format!("{phase:?}")));
-        words.extend(self.version.as_ref().map(|version| format!("version={version}")));
+        words.extend(self.version.as_deref().map(version_text));
         words.extend(self.waiting_on.as_ref().map(|waiting| waiting.reason.clone()));
         words.join(" ")
     }
