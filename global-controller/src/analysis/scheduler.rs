@@ -201,7 +201,8 @@ async fn measure(
             None => requests.push(request),
         }
     }
-    let results = run_requests(measurer, &requests).await;
+    let mut results = run_requests(measurer, &requests).await;
+    confirm_failed_rates(measurer, &requests, &mut results).await;
     // A preflight expires, so a slow round must not use up its lifetime.
     for request in requests.iter_mut().filter(|request| request.is_preflight()) {
         request.at = clock::now_millis();
@@ -224,6 +225,30 @@ async fn measure(
         tracing::debug!(uid, series = %key, verdict = sample.verdict.as_str(), found = sample.detail, "measured");
     }
     (all_samples, history_ops.ok().flatten().unwrap_or_default())
+}
+
+/// Repeats the queries of failed success rates until their results stop changing, at most twice.
+///
+/// `good` and `total` are separate requests. If Prometheus ingests a late sample between them, they cover different
+/// periods despite the same evaluation time, and a healthy revision appears to fail.
+async fn confirm_failed_rates(
+    measurer: &Measurer,
+    requests: &[MeasurementRequest],
+    results: &mut [Vec<PrometheusResult>],
+) {
+    let mut unconfirmed: Vec<_> =
+        requests.iter().zip(results).filter(|(request, results)| request.is_failed_rate(results)).collect();
+    for _ in 0..2 {
+        let repeated: Vec<_> = unconfirmed.iter().map(|(request, _)| (*request).clone()).collect();
+        let mut new_results = run_requests(measurer, &repeated).await.into_iter();
+        unconfirmed.retain_mut(|(_, results)| {
+            // An outage does not cancel a failure.
+            let has_value =
+                |result: &PrometheusResult| matches!(result, PrometheusResult::Values(values) if !values.is_empty());
+            let new = new_results.next().filter(|new| new.iter().all(has_value) && new != *results);
+            new.map(|new| **results = new).is_some()
+        });
+    }
 }
 
 /// Returns the query results of each request. The requests of different stages can have different targets.

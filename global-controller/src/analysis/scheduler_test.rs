@@ -5,7 +5,9 @@ use crds::Verdict;
 
 use super::*;
 use crate::testing::environment::wait_until;
-use crate::testing::gate::{FakePrometheus, due_measurements, member_series, metric, replica_with_open_gate};
+use crate::testing::gate::{
+    FakePrometheus, due_measurements, member_series, metric, replica_with_analysis, replica_with_open_gate,
+};
 use crate::testing::replica::TestReplica;
 
 /// Returns a gate with one metric over two members. The first passes and the second fails.
@@ -97,6 +99,26 @@ async fn rule_27_prometheus_outage_is_inconclusive() {
     run_one_round(&replica, due_measurements(&replica)).await;
     assert_eq!(verdicts(&replica).await, [Verdict::Inconclusive; 2], "NoData could trigger a rollback");
     replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sample_ingested_between_good_and_total_does_not_fail_the_gate() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    static IS_INGESTED: AtomicBool = AtomicBool::new(false);
+    let prometheus = FakePrometheus::start(|query| {
+        let is_low = query.contains("broken") || (query.contains("late") && !IS_INGESTED.swap(true, Ordering::SeqCst));
+        Ok(serde_json::json!({"resultType": "scalar", "result": [1, if is_low { "980" } else { "1000" }]}))
+    })
+    .await;
+    for (good, verdict) in [("late", Verdict::Pass), ("broken", Verdict::Fail)] {
+        let [good, total] =
+            [good, "all"].map(|name| metric(name, "{{window}}")["query"].to_string().replace("rate", "increase"));
+        let analysis = format!(r#"{{"successRate": {{"good": {good}, "total": {total}}}}}"#);
+        let replica = replica_with_analysis(1, serde_json::from_str(&analysis).unwrap(), Some(&prometheus)).await;
+        run_one_round(&replica, due_measurements(&replica)).await;
+        assert_eq!(verdicts(&replica).await, [verdict]);
+        replica.close().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

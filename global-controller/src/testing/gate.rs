@@ -79,6 +79,17 @@ pub(crate) async fn replica_with_open_gate(
     metrics: &[Value],
     source: Option<&FakePrometheus>,
 ) -> TestReplica {
+    replica_with_analysis(members, json!({"metrics": metrics}), source).await
+}
+
+/// Like [`replica_with_open_gate`], with any `spec.analysis`.
+pub(crate) async fn replica_with_analysis(
+    members: usize,
+    mut analysis: Value,
+    source: Option<&FakePrometheus>,
+) -> TestReplica {
+    analysis["from"] = json!(if source.is_some() { "Hub" } else { "Member" });
+    analysis["interval"] = json!(3_600);
     let (replica, members) = (TestReplica::mirrored().await, member_names(members));
     let sources: Vec<_> = source.iter().map(|source| source.config.clone()).collect();
     let gates =
@@ -92,7 +103,7 @@ pub(crate) async fn replica_with_open_gate(
             "targetClusters": members,
             "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
             "rolloutStrategy": {"maxConcurrency": "100%", "canary": {"steps": [{"setWeight": 100, "pause": 86_400}]}},
-            "analysis": {"from": if source.is_some() { "Hub" } else { "Member" }, "interval": 3_600, "metrics": metrics},
+            "analysis": analysis,
         },
     });
     replica.caches.hub.update(|hub| hub.populate(vec![serde_json::from_value(rollout).unwrap()], &members));

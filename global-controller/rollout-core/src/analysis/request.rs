@@ -149,6 +149,12 @@ impl MeasurementRequest {
         samples
     }
 
+    /// Returns whether the results are those of a success rate that is below its minimum.
+    pub fn is_failed_rate(&self, results: &[PrometheusResult]) -> bool {
+        let is_rate = !self.is_preflight() && matches!(self.metric.rule, Rule::SuccessRate { .. });
+        is_rate && self.metric.measure(results).verdict == Verdict::Fail
+    }
+
     /// Returns whether this is a preflight, which runs before the member has the revision.
     pub fn is_preflight(&self) -> bool {
         self.preflight.is_some()

@@ -164,7 +164,8 @@ function matrixCell({ name, groups }, grouping, value) {
   const { states, total } = totals;
   // A few unreachable clusters are normal in a large fleet, and must not hide the progress of the others.
   const state = statesIn(states).find((one) => !isStale({ state: one })) ?? "unreachable";
-  const { tone, icon } = STATES[state === "pending" && states.updated ? "updating" : state];
+  const isPartial = state === "updated" && versionsIn(totals).length > 1 && states.updated < total;
+  const { tone, icon } = STATES[isPartial ? "unreachable" : state === "pending" && states.updated ? "updating" : state];
   const versions = versionsIn(totals).map(([version, count]) => group("span", "message", element("span", version === "unknown" ? "" : "image", version), `\u00a0×${count}`));
   const stale = (states.unreachable ?? 0) + (states.unknown ?? 0);
   const summary = describeStates(states);

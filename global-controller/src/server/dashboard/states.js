@@ -118,8 +118,8 @@ export function phaseBadge(data) {
   const awaitsApproval = data.phase === "Holding" && data.waitingOn?.reason === "Approval";
   const phase = awaitsApproval ? AWAITING_APPROVAL : isDegraded(data) ? DEGRADED : PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
   const paused = data.paused && data.phase !== "Paused" ? ", paused" : "";
-  const tone = data.state === "attention" ? "bad" : phase.tone;
-  return element("span", `phase tone-${tone}`, `${phase.icon} ${phase.text ?? sentenceCase(data.phase ?? "New")}${paused}`);
+  const { tone, icon } = data.state === "attention" && phase.tone !== "bad" ? { tone: "bad", icon: "▲" } : phase;
+  return element("span", `phase tone-${tone}`, `${icon} ${phase.text ?? sentenceCase(data.phase ?? "New")}${paused}`);
 }
 
 export function stateLabel(state, className = "state") {
