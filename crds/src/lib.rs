@@ -62,6 +62,8 @@ pub use v1alpha1::duration::{MAX_DURATION_SECONDS, ParseSecondsError, Seconds};
 pub use v1alpha1::int_or_percent::{IntOrPercent, ParsePercentError};
 pub use v1alpha1::member::*;
 pub use v1alpha1::object_ref::ObjectRef;
+pub use v1alpha1::payload::artifact::Artifact;
+pub use v1alpha1::payload::bundle::{BundleError, ManifestBundle};
 pub use v1alpha1::payload::fields::{
     AssignedFields, CLUSTER_PLACEHOLDER, FieldValue, FieldsPayload, Location, PathSegment, Workload,
 };

@@ -1,5 +1,7 @@
 //! The payload of a rollout, and the revision hash that identifies it.
 
+pub(crate) mod artifact;
+pub(crate) mod bundle;
 pub(crate) mod fields;
 pub(crate) mod health_check;
 pub(crate) mod images;
@@ -61,6 +63,11 @@ impl Payload {
             Content::Images(_) | Content::Fields(_) => None,
             Content::Manifests(manifests) => Some(manifests),
         }
+    }
+
+    /// Returns the artifact that the manifests were read from, if any.
+    pub fn artifact(&self) -> Option<&artifact::Artifact> {
+        self.manifests()?.artifact.as_deref()
     }
 
     /// Returns true if the objects are on the hub, one per member.
@@ -181,7 +188,8 @@ impl Revision {
                 push_images(&mut text, images);
                 text
             }
-            Content::Manifests(Manifests { objects: _, hash }) => format!("manifests\n{hash}\n"),
+            // `artifact` is excluded, so that publishing the same manifests again does not start a run.
+            Content::Manifests(Manifests { objects: _, hash, artifact: _ }) => format!("manifests\n{hash}\n"),
             // `location` is excluded because the placeholder in the name already distinguishes objects on the hub.
             // Serializing plain data cannot fail.
             Content::Fields(FieldsPayload { object, location: _, set, if_missing: _ }) => {

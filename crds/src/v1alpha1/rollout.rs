@@ -8,8 +8,8 @@ use super::canary::Canary;
 use super::duration::duration_schema;
 use super::payload::{Content, Payload};
 use crate::{
-    Analysis, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests, Override,
-    Seconds, Stage, Workload, short_sha256,
+    Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests,
+    Override, Seconds, Stage, Workload, short_sha256,
 };
 
 /// The desired state of a rollout: the change, the target clusters and the rollout strategy.
@@ -41,10 +41,12 @@ use crate::{
 #[x_kube(validation = Rule::new("(has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector)").message("at least one of targetClusters or clusterSelector is required").reason(Reason::FieldValueRequired).field_path(".targetClusters"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.workload) || has(self.workload)").message("workload cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".workload"))]
 #[x_kube(validation = Rule::new("!has(self.workload) || !has(self.manifests) || size(self.manifests) == 0").message("workload and manifests are mutually exclusive").reason(Reason::FieldValueInvalid).field_path(".manifests"))]
-#[x_kube(validation = Rule::new("!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || (has(self.manifests) && size(self.manifests) > 0)").message("manifests cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".manifests"))]
+#[x_kube(validation = Rule::new("!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("manifests cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".manifests"))]
 #[x_kube(validation = Rule::new("!has(self.overrides) || self.overrides.all(one, !has(one.images)) || has(self.workload)").message("workload is required when an override sets images").reason(Reason::FieldValueRequired).field_path(".workload"))]
-#[x_kube(validation = Rule::new("!has(self.overrides) || self.overrides.all(one, !has(one.jsonPatch)) || (has(self.manifests) && size(self.manifests) > 0)").message("manifests is required when an override sets jsonPatch").reason(Reason::FieldValueRequired).field_path(".manifests"))]
+#[x_kube(validation = Rule::new("!has(self.overrides) || self.overrides.all(one, !has(one.jsonPatch)) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("manifests is required when an override sets jsonPatch").reason(Reason::FieldValueRequired).field_path(".manifests"))]
 #[x_kube(validation = Rule::new("!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))").message("overrides may only set images for containers that are listed in workload.images").reason(Reason::FieldValueInvalid).field_path(".overrides"))]
+#[x_kube(validation = Rule::new("!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))").message("artifact is mutually exclusive with workload and manifests").reason(Reason::FieldValueInvalid).field_path(".artifact"))]
+#[x_kube(validation = Rule::new("!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("artifact cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".artifact"))]
 pub struct ClusterScopeRolloutSpec {
     /// The names of the `MemberCluster` objects to update, in order, so the first ones are the canaries. Clusters
     /// selected by clusterSelector follow, ordered by name. If a named `MemberCluster` does not exist, the rollout
@@ -71,6 +73,12 @@ pub struct ClusterScopeRolloutSpec {
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.all(one, one.kind != 'Secret' || one.apiVersion != 'v1')").message("Secrets cannot be rolled out, because anyone who can read rollouts could read their data").reason(Reason::FieldValueForbidden))]
     pub manifests: Vec<Manifest>,
+    /// An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
+    /// clusterrollout render --push or with flux push artifact. The objects are treated like those in manifests. Only
+    /// the hub reads the registry, and a rollback never does. A digest with different objects starts a new run. Mutually
+    /// exclusive with workload and manifests. 1 to 1000 objects, at most 8 MiB as JSON and 4 MiB compressed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub artifact: Option<Artifact>,
     /// Whether to take ownership of conflicting fields from other field managers, as kubectl apply --server-side
     /// --force-conflicts does. If false, a cluster with a conflict is left unchanged and fails with a message that
     /// names the field and manager. Applies only to manifests. This field is not part of the payload, so changing it

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterScopeRolloutSpec, ObjectRef};
+use crate::ObjectRef;
 
 /// The virtual resource in [`crate::GROUP`] whose resource names grant permissions for namespaces. It has no objects.
 pub const NAMESPACES_RESOURCE: &str = "namespaces";
@@ -30,11 +30,6 @@ pub struct Scopes {
 }
 
 impl Scopes {
-    /// Returns the scopes that a rollout with this spec changes.
-    pub fn from_spec(spec: &ClusterScopeRolloutSpec) -> Self {
-        Self::from_objects(&spec.objects())
-    }
-
     /// Returns the scopes that contain these objects.
     pub fn from_objects(objects: &[ObjectRef]) -> Self {
         let mut scopes = Self::default();
@@ -89,7 +84,7 @@ fn kind_resource_name(object: &ObjectRef) -> String {
     }
 }
 
-fn names_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+pub(super) fn names_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({
         "type": "array",
         "maxItems": 100,

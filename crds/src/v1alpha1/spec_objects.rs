@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::{ClusterScopeRolloutSpec, Manifest, ObjectRef, Workload};
+use crate::{Artifact, ClusterScopeRolloutSpec, Manifest, ObjectRef, Scopes, Workload};
 
 /// The maximum length of any part of a valid object reference, in bytes: that of an API group and version.
 const MAX_PART_BYTES: usize = 317;
@@ -65,6 +65,12 @@ impl ClusterScopeRolloutSpec {
     }
 }
 
+impl Scopes {
+    /// Returns the scopes that a rollout with this spec changes. For an artifact, these are the declared ones.
+    pub fn from_spec(spec: &ClusterScopeRolloutSpec) -> Self {
+        spec.artifact.as_ref().map_or_else(|| Self::from_objects(&spec.objects()), Artifact::scopes)
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -399,7 +399,7 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
     let Some(workload) = &spec.workload else {
         let objects = spec.manifests.iter().flat_map(|manifests| &manifests.objects);
         let objects = objects.map(Manifest::object).collect();
-        let content = Content::Manifests(Manifests { objects, hash: String::new() });
+        let content = Content::Manifests(Manifests { objects, hash: String::new(), artifact: None });
         return content.into();
     };
     let workload = WorkloadPayload {

@@ -87,6 +87,18 @@ impl PayloadCache {
         Ok(payload)
     }
 
+    /// Returns the manifests of an artifact revision with the given overrides applied and without excluded hooks, or
+    /// `None` if they are not in the store.
+    #[allow(dead_code, unused_variables, clippy::unused_async)]
+    pub async fn render_bundle(
+        &self,
+        uid: &str,
+        revision: &Revision,
+        overrides: &[i32],
+    ) -> Result<Option<crds::ManifestBundle>, ReadError> {
+        Ok(None)
+    }
+
     /// Adds the rendered manifests to `json`, a message that contains the assignment `spec`, if it needs them. Returns
     /// the parts to concatenate. All members with the same overrides share the memory of the second part.
     ///

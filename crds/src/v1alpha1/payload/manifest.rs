@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::artifact::Artifact;
+use crate::common::copy_on_write::CopyOnWrite;
 use crate::{AssignedFields, HealthCheckExpr, ObjectRef, Override, short_sha256};
 
 /// The annotations with which Helm and Argo CD mark a hook. Each holds a comma-separated list of events.
@@ -66,9 +68,12 @@ impl JsonSchema for Manifest {
 #[serde(rename_all = "camelCase")]
 pub struct Manifests {
     /// The objects that members receive, in spec order.
-    pub objects: Vec<ObjectRef>,
+    pub objects: CopyOnWrite<Vec<ObjectRef>>,
     /// The hash of the canonical JSON of all manifests, including excluded hooks, as 32 hexadecimal digits.
     pub hash: String,
+    /// The artifact that the manifests were read from. `None` for inline manifests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub artifact: Option<CopyOnWrite<Artifact>>,
 }
 
 impl Manifests {
@@ -77,7 +82,7 @@ impl Manifests {
         // Serializing plain data cannot fail. Map keys are sorted.
         let text = serde_json::to_string(manifests).unwrap_or_default();
         let delivered = manifests.iter().filter(|manifest| !manifest.is_excluded_hook());
-        Self { objects: delivered.map(Manifest::object).collect(), hash: short_sha256(&text) }
+        Self { objects: delivered.map(Manifest::object).collect(), hash: short_sha256(&text), artifact: None }
     }
 }
 

@@ -142,7 +142,7 @@ fn can_inherit(draft: &Draft<'_>, run: &Run, name: &str, state: &RetainedState) 
 }
 
 fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
-    let manifests = run.payload.manifests().into_iter().flat_map(|manifests| &manifests.objects);
+    let manifests = run.payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
     let objects: Vec<_> = manifests.chain(run.payload.fields().map(|fields| &fields.object)).cloned().collect();
     record.inherited =
         Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into());
