@@ -71,6 +71,7 @@ pub use v1alpha1::payload::health_check::HealthCheckExpr;
 pub use v1alpha1::payload::images::{IfMissing, WorkloadKind, WorkloadPayload, images_hash};
 pub use v1alpha1::payload::manifest::{AssignedManifests, Manifest, Manifests};
 pub use v1alpha1::payload::overrides::{Override, PatchOp, PatchOperation, PatchTarget};
+pub use v1alpha1::payload::secret::SecretError;
 pub use v1alpha1::payload::{Content, FullPayload, Payload, Revision};
 pub use v1alpha1::rollout::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, OnNewRevision, Rollback, RollbackMode,

@@ -35,6 +35,11 @@ impl ObjectRef {
         (self.group(), self.kind.as_str()) == ("batch", "CronJob")
     }
 
+    /// Returns true if the object is a Secret.
+    pub fn is_secret(&self) -> bool {
+        (self.group(), self.kind.as_str()) == ("", "Secret")
+    }
+
     /// Returns the dot-separated path at which an object of this kind has its pod spec, if it has one.
     pub fn pod_spec_path(&self) -> &'static str {
         if self.is_cron_job() { "spec.jobTemplate.spec.template.spec" } else { "spec.template.spec" }

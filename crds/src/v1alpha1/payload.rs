@@ -7,6 +7,7 @@ pub(crate) mod health_check;
 pub(crate) mod images;
 pub(crate) mod manifest;
 pub(crate) mod overrides;
+pub(crate) mod secret;
 
 use std::collections::BTreeMap;
 use std::fmt;
