@@ -63,7 +63,7 @@ pub use v1alpha1::int_or_percent::{IntOrPercent, ParsePercentError};
 pub use v1alpha1::member::*;
 pub use v1alpha1::object_ref::ObjectRef;
 pub use v1alpha1::payload::artifact::Artifact;
-pub use v1alpha1::payload::bundle::{BundleError, ManifestBundle};
+pub use v1alpha1::payload::bundle::{BundleBuilder, BundleError, ManifestBundle};
 pub use v1alpha1::payload::fields::{
     AssignedFields, CLUSTER_PLACEHOLDER, FieldValue, FieldsPayload, Location, PathSegment, Workload,
 };

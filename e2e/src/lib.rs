@@ -29,6 +29,7 @@ pub mod ports;
 pub mod process;
 pub mod progress;
 pub mod prometheus;
+pub mod registry;
 pub mod signals;
 
 use std::path::{Path, PathBuf};

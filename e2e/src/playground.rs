@@ -50,6 +50,7 @@ use crate::poll::wait_for;
 use crate::process::OomKiller;
 use crate::progress::Progress;
 use crate::prometheus::Prometheus;
+use crate::registry::Registry;
 use controllers::Controller;
 use directory::PlaygroundDir;
 use fakes::Fakes;
@@ -89,6 +90,7 @@ struct Fleet {
     local_remote_agent: Option<LocalRemoteAgent>,
     metrics: Option<Metrics>,
     alertmanagers: Vec<Alertmanager>,
+    registry: Registry,
     /// Serializes writes of `state.json`, so that older state never overwrites newer state.
     state_lock: tokio::sync::Mutex<()>,
 }
@@ -129,6 +131,7 @@ impl Playground {
         let (binaries, assets) = obtain_binaries(&options, &dir, &progress).await?;
         let setup = node::RunnerSetup::new(&binaries, options.isolation, dir.logs(), &progress).await?;
         let fleet = Arc::new(Fleet::prepare(&options, dir, &assets, binaries, progress)?);
+        fleet.registry.part().start().await?;
         let issuer = options.issuer.then(|| CertificateAuthority::new("playground")).transpose()?;
         let manifests = Manifests { fleet: &fleet, options: &options, assets: &assets, issuer: issuer.as_ref() };
         let oom_killer = setup.oom_killer.clone();
@@ -326,6 +329,11 @@ impl Playground {
         Ok(&self.fleet.metrics()?.prometheus)
     }
 
+    /// Returns the OCI registry, which the hub allows for all namespaces.
+    pub fn registry(&self) -> &Registry {
+        &self.fleet.registry
+    }
+
     /// Returns the Alertmanager instances.
     pub fn alertmanagers(&self) -> &[Alertmanager] {
         &self.fleet.alertmanagers
@@ -451,6 +459,7 @@ impl Fleet {
             remote_agents: remote_agents::slots(&hub, options, &logs),
             local_remote_agent: options.kubeconfig_dir.then(local_remote_agent).transpose()?,
             metrics: options.prometheus.then(|| Metrics::prepare(assets, &dir)).transpose()?,
+            registry: Registry::prepare(assets, &dir.path().join("registry"), &logs)?,
             state_lock: tokio::sync::Mutex::new(()),
             dir,
             progress,
@@ -470,7 +479,7 @@ impl Fleet {
     async fn stop(&self, runners: Vec<PodRunner>) {
         self.progress.line("Stopping the playground");
         let component_parts = self.controllers.iter().map(|entry| &entry.slot.part).chain(self.agent_parts());
-        let component_parts = component_parts.chain(self.monitoring_parts());
+        let component_parts = component_parts.chain(self.monitoring_parts()).chain([self.registry.part()]);
         stream::iter(component_parts.map(|part| part.stop()))
             .buffer_unordered(PARALLEL_PARTS)
             .collect::<Vec<()>>()
@@ -499,6 +508,7 @@ impl Fleet {
             .chain(self.agent_parts())
             .chain(controllers)
             .chain(self.monitoring_parts())
+            .chain([self.registry.part()])
             .collect()
     }
 

@@ -8,6 +8,7 @@ mod gates;
 mod history;
 pub(crate) mod hub_client;
 pub(crate) mod prometheus;
+mod registries;
 pub mod remote;
 pub(crate) mod server;
 pub(crate) mod stateful_set;
@@ -30,6 +31,7 @@ pub use etcd::Etcd;
 pub use hub_client::KubeconfigError;
 pub(crate) use hub_client::{hub_client, hub_config};
 pub use prometheus::SourceConfig;
+pub use registries::{Registries, RegistryConfig};
 pub use server::{Credentials, Headers, Server, ServerTls, Username};
 
 /// The namespace that the charts install into, and the default namespace of the epoch `ConfigMap`.
@@ -75,6 +77,8 @@ pub struct Settings {
     pub sources: Vec<SourceConfig>,
     /// Alert receivers and delivery settings.
     pub alerts: AlertsConfig,
+    /// The repositories from which rollouts may use artifacts.
+    pub registries: Registries,
 }
 
 /// The connection to the hub.
@@ -204,6 +208,7 @@ impl Config {
             gates,
             prometheus,
             alerts,
+            registries,
             log,
         } = crds::yaml::from_str(text)?;
         let id = id.map(str::to_owned).or(file_id).unwrap_or_default();
@@ -239,6 +244,7 @@ impl Config {
         let sources = prometheus::validate(prometheus, &mut problems);
         let gates = Arc::new(gates::validate(gates, &sources, &mut problems));
         let alerts = alerts::validate(alerts, &mut problems);
+        registries.validate(&mut problems);
         let login = dashboard::validate(dashboard, &mut problems);
         problems.into_result(Self {
             id,
@@ -258,7 +264,7 @@ impl Config {
                 history,
             },
             store_argument: store_argument.map(str::to_owned),
-            settings: Settings { gates, sources, alerts },
+            settings: Settings { gates, sources, alerts, registries },
             log_format: log.format,
         })
     }
@@ -321,6 +327,8 @@ struct ConfigFile {
     prometheus: prometheus::Section,
     #[serde(default)]
     alerts: alerts::Section,
+    #[serde(default)]
+    registries: Registries,
     #[serde(default)]
     log: LogSection,
 }

@@ -101,6 +101,11 @@ alerts:
   # Secret to mount at `/etc/global-controller/alerts`, for `bearerTokenFile`, `basicAuth` and `tls`.
   filesSecretName: ""
 
+# OCI repositories from which rollouts may use `spec.artifact`. If empty, none are allowed. Each entry has a `url` such as
+# `oci://registry.example.com/shop`, which includes the repositories below it, and optionally `namespaces`, `secretRef`,
+# `ca` (PEM) and `plainHttp`. Reloaded without a restart.
+registries: []
+
 log:
   # Log format: `json` or `text`.
   format: json

@@ -12,14 +12,21 @@ use store_node::{PeerMessage, SnapshotMessage, Txn};
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 7] = [
     ("hub", fuzz::parse_hub_object),
     ("query", fuzz::parse_query),
     ("member", fuzz::parse_agent_request),
     ("replica", parse_peer_message),
     ("prometheus", parse_prometheus_response),
     ("cel", evaluate_health_check),
+    ("artifact", parse_artifact),
 ];
+
+/// Parses the input as the layer of an artifact, and as a file in it.
+fn parse_artifact(input: &[u8]) {
+    let _ = oci_artifact::unpack(input);
+    oci_artifact::parse_manifests(&String::from_utf8_lossy(input)).for_each(drop);
+}
 
 /// Decodes input from a peer replica as a message, a snapshot header and a transaction.
 fn parse_peer_message(input: &[u8]) {

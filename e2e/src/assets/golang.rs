@@ -107,7 +107,7 @@ fn packages(origin: Origin) -> &'static [&'static str] {
         }
         Origin::Alertmanager => &["github.com/prometheus/alertmanager/cmd/alertmanager"],
         // All tools declared in go.mod.
-        Origin::Flux | Origin::VictoriaMetrics => &["tool"],
+        Origin::Flux | Origin::DockerRegistry | Origin::VictoriaMetrics => &["tool"],
     }
 }
 

@@ -33,6 +33,8 @@ pub enum Tool {
     Promtool,
     /// Routes alerts to receivers.
     Alertmanager,
+    /// The OCI registry of the playground.
+    DockerRegistry,
     /// The Flux controller that applies manifests from a source.
     KustomizeController,
     /// The Flux controller that fetches sources.
@@ -92,6 +94,7 @@ impl Tool {
             Self::KustomizeController => "kustomize-controller",
             Self::SourceController => "source-controller",
             Self::Crane => "crane",
+            Self::DockerRegistry => "docker-registry",
             Self::ArgocdApplicationController => "argocd-application-controller",
             Self::ArgocdApplicationsetController => "argocd-applicationset-controller",
             Self::ArgocdRepoServer => "argocd-repo-server",
@@ -112,6 +115,7 @@ impl Tool {
             Self::Alertmanager => (0, 25),
             Self::KustomizeController | Self::SourceController => (1, 10),
             Self::Crane => (0, 20),
+            Self::DockerRegistry => (2, 8),
             Self::ArgocdApplicationController | Self::ArgocdApplicationsetController | Self::ArgocdRepoServer => {
                 (2, 14)
             }
@@ -142,6 +146,7 @@ impl Tool {
             Self::Kubectl => Some((Registry::CondaForge, "kubernetes-client=1.34.3".to_owned())),
             Self::Helm => Some((Registry::CondaForge, "kubernetes-helm=4.2.0".to_owned())),
             Self::Prometheus | Self::Promtool => Some((Registry::Debian, "prometheus".to_owned())),
+            Self::DockerRegistry => Some((Registry::Debian, "docker-registry".to_owned())),
             _ => None,
         }
     }
@@ -163,6 +168,7 @@ pub(crate) enum Origin {
     /// Prometheus and promtool.
     Prometheus,
     Alertmanager,
+    DockerRegistry,
     /// Several separate binaries.
     Flux,
     /// One multi-call binary for all Argo CD components.
@@ -174,7 +180,8 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// All origins, fastest to obtain first.
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
+        Self::DockerRegistry,
         Self::Prometheus,
         Self::Alertmanager,
         Self::VictoriaMetrics,
@@ -190,6 +197,7 @@ impl Origin {
             Self::Kubernetes => &Tool::CLUSTERS,
             Self::Prometheus => &[Tool::Prometheus, Tool::Promtool],
             Self::Alertmanager => &[Tool::Alertmanager],
+            Self::DockerRegistry => &[Tool::DockerRegistry],
             Self::Flux => &Tool::FLUX,
             Self::ArgoCd => &Tool::ARGO_CD,
             Self::Collector => &[Tool::Otelcol],
@@ -204,6 +212,7 @@ impl Origin {
             Self::Kubernetes => "kubernetes",
             Self::Prometheus => "prometheus",
             Self::Alertmanager => "alertmanager",
+            Self::DockerRegistry => "docker-registry",
             Self::Flux => "flux",
             Self::ArgoCd => "argo-cd",
             Self::Collector => "collector",
@@ -220,7 +229,7 @@ impl Origin {
     pub(crate) fn core_minutes(self, tools: &[Tool]) -> u32 {
         match self {
             Self::Kubernetes if tools.contains(&Tool::KubeApiserver) => 14,
-            Self::Kubernetes => 4,
+            Self::Kubernetes | Self::DockerRegistry => 4,
             Self::Prometheus => 7,
             Self::Alertmanager | Self::VictoriaMetrics => 2,
             Self::Flux => 12,

@@ -13,7 +13,8 @@ async fn main() -> ExitCode {
 
 async fn run() -> Result<ExitCode> {
     // The remaining tools are slow to build and only used by `make test-others`.
-    let tools = [&Tool::CLUSTERS[..], &[Tool::Prometheus, Tool::Promtool, Tool::Alertmanager]].concat();
+    let tools =
+        [&Tool::CLUSTERS[..], &[Tool::Prometheus, Tool::Promtool, Tool::Alertmanager, Tool::DockerRegistry]].concat();
     let assets = Assets::ensure(&tools, &Progress::stderr()).await?;
     for tool in tools {
         println!("{}", assets.path(tool).display());

@@ -8,13 +8,14 @@ use anyhow::{Context as _, Result, bail};
 use crate::disk;
 
 /// Entries that an earlier playground may have left. Nothing else in the directory is ever removed.
-const MANAGED_ENTRIES: [&str; 15] = [
+const MANAGED_ENTRIES: [&str; 16] = [
     "hub",
     "members",
     "faults",
     "kubeconfigs",
     "prometheus",
     "alertmanagers",
+    "registry",
     "logs",
     "state.json",
     "state.json.unfinished",

@@ -121,6 +121,7 @@ impl Manifests<'_> {
             "filesSecretName": "alerts",
             "webhook": {"bearerTokenFile": "/etc/global-controller/alerts/token"},
         });
+        values["registries"] = json!([{"url": fleet.registry.url(), "plainHttp": true}]);
         values["store"] = json!({"cluster": "playground", "etcd": {"endpoints": options.etcd_endpoints}});
         if let Some(address) = self.prometheus_url() {
             values["prometheus"] = json!({"sources": [{"name": SOURCE, "address": address}]});

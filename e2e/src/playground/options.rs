@@ -185,7 +185,7 @@ impl Options {
     pub(super) fn tools(&self) -> Vec<Tool> {
         let metrics = self.prometheus.then_some(Tool::Prometheus);
         let alerts = (self.alertmanagers > 0).then_some(Tool::Alertmanager);
-        Tool::CLUSTERS.into_iter().chain(metrics).chain(alerts).collect()
+        Tool::CLUSTERS.into_iter().chain([Tool::DockerRegistry]).chain(metrics).chain(alerts).collect()
     }
 
     pub(super) fn validate(&self) -> Result<()> {

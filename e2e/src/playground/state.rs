@@ -26,6 +26,8 @@ pub struct PlaygroundState {
     pub alertmanager: Option<String>,
     /// URL of the simulated traffic metrics, or null if Prometheus is disabled.
     pub traffic: Option<String>,
+    /// URL of the OCI registry, such as `oci://127.0.0.1:5000`. It uses plain HTTP.
+    pub registry: String,
     /// Path of a kubectl that matches the clusters' version.
     pub kubectl: PathBuf,
 }
@@ -95,6 +97,7 @@ impl Fleet {
             prometheus: self.metrics.as_ref().map(|metrics| metrics.prometheus.url().to_owned()),
             alertmanager: self.alertmanagers.first().map(|alertmanager| alertmanager.url().to_owned()),
             traffic: self.metrics.as_ref().map(|metrics| metrics.traffic.url()),
+            registry: self.registry.url(),
             kubectl: self.kubectl.clone(),
         }
     }

@@ -218,12 +218,18 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
         name: String,
         uid: String,
     }
+    #[derive(Deserialize)]
+    struct Declared {
+        artifact: Option<crds::Artifact>,
+    }
     let Parts { metadata: Identity { name, uid }, spec, status } = serde_json::from_str(json)?;
     let objects = ClusterScopeRolloutSpec::objects_in_json(spec.get()).context("its objects are unreadable")?;
     let manifests = objects.into_iter().map(|ObjectRef { api_version, kind, namespace, name }| {
         json!({"apiVersion": api_version, "kind": kind, "metadata": {"namespace": namespace, "name": name}})
     });
-    let spec = json!({"manifests": manifests.collect::<Value>(), "rolloutStrategy": {"canary": {"steps": []}}});
+    let Declared { artifact } = serde_json::from_str(spec.get())?;
+    let manifests: Value = manifests.collect();
+    let spec = json!({"manifests": manifests, "artifact": artifact, "rolloutStrategy": {"canary": {"steps": []}}});
     let metadata = ObjectMeta { name: Some(name), uid: Some(uid), ..ObjectMeta::default() };
     Ok(ClusterScopeRollout { metadata, spec: serde_json::from_value(spec)?, status })
 }
@@ -263,6 +269,13 @@ pub async fn write_unless_conflict<T>(request: impl Future<Output = kube::Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn outline_keeps_the_declared_scopes_of_an_artifact() {
+        let artifact = json!({"url": "", "digest": "", "namespaces": ["shop"]});
+        let json = json!({"metadata": {"name": "r", "uid": "u"}, "spec": {"artifact": artifact}}).to_string();
+        assert_eq!(Scopes::from_spec(&outline(&json).unwrap().spec).to_string(), "namespaces shop");
+    }
 
     #[tokio::test]
     async fn oversized_rollout_is_not_parsed_but_keeps_its_scopes_and_status() {

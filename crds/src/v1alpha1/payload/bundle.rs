@@ -7,6 +7,7 @@ use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 
 use super::manifest::Manifest;
 use crate::common::parsed_size::parsed_size;
+use crate::common::text::truncate_middle;
 
 /// Manifests as gzip-compressed JSON lines. Parsed manifests take up to 200 times as much memory, so a reader parses one
 /// object at a time. Clones share the bytes.
@@ -42,14 +43,16 @@ impl ManifestBundle {
 
     /// Compresses manifests, of which only one needs to be in memory at a time. Stops at the first error.
     pub fn build<E: From<BundleError>>(manifests: impl IntoIterator<Item = Result<Manifest, E>>) -> Result<Self, E> {
-        let (mut encoder, mut totals) = (GzEncoder::new(Vec::new(), Compression::default()), Totals::default());
+        let mut builder = Self::builder();
         for manifest in manifests {
-            let manifest = manifest?;
-            let line = manifest.0.to_string() + "\n";
-            totals.add(line.as_bytes(), || manifest.object().to_string())?;
-            encoder.write_all(line.as_bytes()).map_err(BundleError::from)?;
+            builder.push(&manifest?)?;
         }
-        Ok(Self::from_bytes(&encoder.finish().map_err(BundleError::from)?)?)
+        Ok(builder.finish()?)
+    }
+
+    /// Returns an empty builder.
+    pub fn builder() -> BundleBuilder {
+        BundleBuilder { encoder: GzEncoder::new(Vec::new(), Compression::default()), totals: Totals::default() }
     }
 
     /// Copies the result of [`Self::as_bytes`]. The content is checked when it is read.
@@ -87,6 +90,27 @@ impl ManifestBundle {
 impl std::fmt::Debug for ManifestBundle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "ManifestBundle({} bytes)", self.0.len())
+    }
+}
+
+/// Compresses manifests into a [`ManifestBundle`], within its limits.
+pub struct BundleBuilder {
+    encoder: GzEncoder<Vec<u8>>,
+    totals: Totals,
+}
+
+impl BundleBuilder {
+    /// Appends an object.
+    pub fn push(&mut self, manifest: &Manifest) -> Result<(), BundleError> {
+        let line = manifest.0.to_string() + "\n";
+        // The name is not validated yet, and may be what makes the object too large.
+        self.totals.add(line.as_bytes(), || truncate_middle(&manifest.object().to_string(), 400))?;
+        Ok(self.encoder.write_all(line.as_bytes())?)
+    }
+
+    /// Returns the bundle.
+    pub fn finish(self) -> Result<ManifestBundle, BundleError> {
+        ManifestBundle::from_bytes(&self.encoder.finish()?)
     }
 }
 

@@ -78,6 +78,7 @@ priorityClassName: ''
 prometheus:
   filesSecretName: ''
   sources: []
+registries: []
 remoteAgents:
   affinity: {}
   deleteStuckPods: true

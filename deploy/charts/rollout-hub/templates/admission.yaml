@@ -19,6 +19,11 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
     + (has({{ $object }}.spec.manifests) ? {{ $object }}.spec.manifests : []).map(item,
     has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '' ? 'namespaces/' + item.metadata.namespace
     : 'kinds/' + item.kind.lowerAscii() + (item.apiVersion.contains('/') ? '.' + item.apiVersion.split('/')[0] : ''))
+    {{- /* Admission cannot read an artifact. The controller refuses objects outside the declared scopes. */}}
+    {{- range $field := list "namespaces" "kinds" }}
+    + (has({{ $object }}.spec.artifact) && has({{ $object }}.spec.artifact.{{ $field }})
+    ? {{ $object }}.spec.artifact.{{ $field }} : []).map(item, '{{ $field }}/' + item)
+    {{- end }}
 - name: {{ $name }}Scopes
   expression: >-
     {{ $object }} == null ? [] : variables.{{ $name }}PayloadScopes.size() > 0 ? variables.{{ $name }}PayloadScopes

@@ -97,5 +97,9 @@ data:
       webhook:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.registries }}
+    registries:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
     log:
       format: {{ .Values.log.format }}

@@ -92,13 +92,13 @@ rules:
   verbs: [create]
 {{- end }}
 {{- $secrets := list }}
-{{- range concat .Values.prometheus.sources .Values.alerts.alertmanagers (list .Values.alerts.webhook) }}
+{{- range concat .Values.prometheus.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) }}
 {{- with .secretRef }}
 {{- $secrets = append $secrets .name }}
 {{- end }}
 {{- end }}
 {{- with uniq $secrets }}
-# Only the Secrets that the Prometheus and Alertmanager settings reference.
+# Only the Secrets that the Prometheus, Alertmanager and registry settings reference.
 - apiGroups: [""]
   resources: [secrets]
   resourceNames:

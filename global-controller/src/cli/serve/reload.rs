@@ -58,7 +58,7 @@ pub(crate) async fn run(
 }
 
 fn apply_config(shared_settings: &SharedSettings, sources: &Sources, before: &Config, after: &Config) {
-    let Settings { gates, sources: source_configs, alerts } = &after.settings;
+    let Settings { gates, sources: source_configs, alerts, registries: _ } = &after.settings;
     if before.settings != after.settings {
         let names: Vec<_> = source_configs.iter().map(|source| source.name.as_str()).collect();
         let (mode, minimum) = (gates.when_unconfigured, gates.success_rate.minimum);
@@ -71,7 +71,9 @@ fn apply_config(shared_settings: &SharedSettings, sources: &Sources, before: &Co
         without_reloadable_changes.store.replicas.clone_from(&before.store.replicas);
     }
     if without_reloadable_changes != *before {
-        tracing::warn!("some configuration changes require a restart; only gates, prometheus and alerts are reloaded");
+        tracing::warn!(
+            "some configuration changes require a restart; only gates, prometheus, alerts and registries are reloaded"
+        );
     }
 }
 

@@ -52,6 +52,8 @@ pub enum CredentialPurpose {
     Prometheus,
     /// Sending and receiving alerts.
     Alertmanager,
+    /// Pulling artifacts.
+    Registry,
 }
 
 impl CredentialPurpose {
@@ -59,6 +61,7 @@ impl CredentialPurpose {
         match self {
             Self::Prometheus => "prometheus",
             Self::Alertmanager => "alertmanager",
+            Self::Registry => "registry",
         }
     }
 }
@@ -80,7 +83,7 @@ impl Secrets {
         Self { client_and_namespace: None }
     }
 
-    async fn read(&self, name: &str, key: &str, purpose: CredentialPurpose) -> Result<String, Error> {
+    pub(crate) async fn read(&self, name: &str, key: &str, purpose: CredentialPurpose) -> Result<String, Error> {
         let owned_name = || name.to_owned();
         let (client, namespace) =
             self.client_and_namespace.as_ref().ok_or_else(|| Error::NoHub { name: owned_name() })?;

@@ -1,0 +1,265 @@
+//! Pushes and pulls artifacts.
+//!
+//! Pushes use `oci-client`. Pulls send their own requests, because `oci-client` reads manifests, tokens and error
+//! responses without a size limit, which would let one registry exhaust the controller's memory.
+
+use std::time::Duration;
+
+use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientProtocol};
+use oci_client::errors::OciDistributionError;
+use oci_client::manifest::{
+    IMAGE_CONFIG_MEDIA_TYPE, IMAGE_DOCKER_CONFIG_MEDIA_TYPE, IMAGE_MANIFEST_LIST_MEDIA_TYPE, IMAGE_MANIFEST_MEDIA_TYPE,
+    OCI_IMAGE_INDEX_MEDIA_TYPE, OCI_IMAGE_MEDIA_TYPE,
+};
+use oci_client::secrets::RegistryAuth;
+use oci_client::{Reference, RegistryOperation};
+use reqwest::header::{ACCEPT, HeaderValue, WWW_AUTHENTICATE};
+use reqwest::{RequestBuilder, Response, StatusCode};
+use serde::Deserialize;
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
+
+use crate::error::Error;
+use crate::reference::{check_digest, parse_url};
+
+const FLUX_CONFIG: &str = "application/vnd.cncf.flux.config.v1+json";
+const FLUX_CONTENT: &str = "application/vnd.cncf.flux.content.v1.tar+gzip";
+const HELM_CONFIG: &str = "application/vnd.cncf.helm.config.v1+json";
+/// Indexes are accepted only to explain the mistake. A registry would otherwise report them as missing.
+const ACCEPTED: [&str; 5] = [
+    OCI_IMAGE_MEDIA_TYPE,
+    IMAGE_MANIFEST_MEDIA_TYPE,
+    OCI_IMAGE_INDEX_MEDIA_TYPE,
+    IMAGE_MANIFEST_LIST_MEDIA_TYPE,
+    "*/*",
+];
+const USER_AGENT: &str = concat!("clusterrollout/", env!("CARGO_PKG_VERSION"));
+
+/// The maximum size of an OCI manifest or a token response. Both take a few KiB.
+const MAX_METADATA_BYTES: usize = 256 * 1024;
+/// Twice the size of the largest bundle, because a layer also has comments and other files.
+const MAX_LAYER_BYTES: usize = 8 * 1024 * 1024;
+/// How long a pull waits for a connection or for the next bytes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Enough for the largest layer at 140 KiB/s.
+const PULL_DEADLINE: Duration = Duration::from_mins(1);
+/// Longer than for a pull, because a workstation's uplink may be slow.
+const PUSH_DEADLINE: Duration = Duration::from_mins(5);
+
+/// How to connect to a registry. Requires a process-wide rustls crypto provider.
+#[derive(Clone, Default)]
+pub struct Registry {
+    /// The user name and password.
+    pub credentials: Option<(String, String)>,
+    /// Whether to use HTTP instead of HTTPS.
+    pub plain_http: bool,
+    /// Additional CA certificates, as PEM.
+    pub ca: Option<Vec<u8>>,
+}
+
+impl Registry {
+    /// Pushes to `oci://HOST/REPOSITORY[:TAG]`. Returns the URL without the tag, and the digest, which depends only on the
+    /// layer. The default tag is the first 12 digits of the digest, because registries may delete untagged artifacts.
+    pub async fn push(&self, url: &str, layer: Vec<u8>) -> Result<(String, String), Error> {
+        let config = b"{}".to_vec();
+        let describe = |media_type: &str, blob: &[u8]| json!({"mediaType": media_type, "digest": sha256(blob), "size": blob.len()});
+        let manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": OCI_IMAGE_MEDIA_TYPE,
+            "config": describe(FLUX_CONFIG, &config),
+            "layers": [describe(FLUX_CONTENT, &layer)],
+            "annotations": {
+                "org.opencontainers.image.created": "1970-01-01T00:00:00Z",
+                "org.opencontainers.image.source": "kubectl-clusterrollout",
+                "org.opencontainers.image.revision": sha256(&layer),
+            },
+        })
+        .to_string();
+        let digest = sha256(manifest.as_bytes());
+        let reference = parse_url(url, &digest["sha256:".len()..][..12])?;
+        let upload = Box::pin(self.upload(&reference, [config, layer], manifest));
+        within(PUSH_DEADLINE, upload).await?.map_err(|error| match error {
+            OciDistributionError::AuthenticationFailure(_)
+            | OciDistributionError::UnauthorizedError { .. }
+            | OciDistributionError::ServerError { code: 401 | 403, .. } => Error::Unauthorized,
+            error => Error::request(&error),
+        })?;
+        Ok((format!("oci://{}/{}", reference.registry(), reference.repository()), digest))
+    }
+
+    async fn upload(&self, to: &Reference, blobs: [Vec<u8>; 2], manifest: String) -> Result<(), OciDistributionError> {
+        let roots = self.ca.iter().map(|pem| Certificate { encoding: CertificateEncoding::Pem, data: pem.clone() });
+        let client = oci_client::Client::try_from(ClientConfig {
+            protocol: if self.plain_http { ClientProtocol::Http } else { ClientProtocol::Https },
+            extra_root_certificates: roots.collect(),
+            // Not all registries support chunked uploads.
+            use_monolithic_push: true,
+            connect_timeout: Some(IDLE_TIMEOUT),
+            user_agent: USER_AGENT,
+            ..ClientConfig::default()
+        })?;
+        let auth = self.credentials.clone().map(|(user, password)| RegistryAuth::Basic(user, password));
+        client.auth(to, &auth.unwrap_or(RegistryAuth::Anonymous), RegistryOperation::Push).await?;
+        for blob in blobs {
+            let digest = sha256(&blob);
+            client.push_blob(to, blob, &digest).await?;
+        }
+        client.push_manifest_raw(to, manifest, HeaderValue::from_static(OCI_IMAGE_MEDIA_TYPE)).await.map(drop)
+    }
+
+    /// Returns the layer of the artifact with this digest, after verifying both. At most 8 MiB, within one minute.
+    pub async fn pull(&self, url: &str, digest: &str) -> Result<Vec<u8>, Error> {
+        let client = reqwest::Client::builder()
+            // This also applies to redirects and to the token service.
+            .https_only(!self.plain_http)
+            .tls_certs_merge(reqwest::Certificate::from_pem_bundle(self.ca.as_deref().unwrap_or_default())?)
+            .connect_timeout(IDLE_TIMEOUT)
+            .read_timeout(IDLE_TIMEOUT)
+            .user_agent(USER_AGENT)
+            .build()?;
+        let mut pull =
+            Pull { registry: self, client, reference: parse_url(url, "")?, authorization: Authorization::None };
+        let download = async {
+            let layer = find_layer(&pull.fetch("artifact", "manifests", digest, MAX_METADATA_BYTES).await?)?;
+            pull.fetch("layer", "blobs", &layer.digest, layer.size).await
+        };
+        within(PULL_DEADLINE, download).await?
+    }
+
+    fn with_credentials(&self, request: RequestBuilder) -> RequestBuilder {
+        match &self.credentials {
+            Some((user, password)) => request.basic_auth(user, Some(password)),
+            None => request,
+        }
+    }
+}
+
+/// The state of one pull.
+struct Pull<'a> {
+    registry: &'a Registry,
+    client: reqwest::Client,
+    reference: Reference,
+    authorization: Authorization,
+}
+
+enum Authorization {
+    None,
+    Basic,
+    Bearer(String),
+}
+
+impl Pull<'_> {
+    /// Downloads and verifies a manifest or a blob. `name` describes it in errors.
+    async fn fetch(
+        &mut self,
+        name: &'static str,
+        endpoint: &str,
+        digest: &str,
+        limit: usize,
+    ) -> Result<Vec<u8>, Error> {
+        check_digest(digest)?;
+        let scheme = if self.registry.plain_http { "http" } else { "https" };
+        let (host, repository) = (self.reference.resolve_registry(), self.reference.repository());
+        let request = self.client.get(format!("{scheme}://{host}/v2/{repository}/{endpoint}/{digest}")).build()?;
+        let url = request.url();
+        let mut response = self.get(url).send().await?;
+        // The target of a redirect may not ask for the credentials.
+        if response.status() == StatusCode::UNAUTHORIZED && response.url().origin() == url.origin() {
+            self.authorization = self.authenticate(response).await?;
+            response = self.get(url).send().await?;
+        }
+        let body = read_body(response, name, limit).await?;
+        let actual = sha256(&body);
+        if actual == digest { Ok(body) } else { Err(Error::DigestMismatch { expected: digest.to_owned(), actual }) }
+    }
+
+    fn get(&self, url: &reqwest::Url) -> RequestBuilder {
+        let request = self.client.get(url.clone()).header(ACCEPT, ACCEPTED.join(", "));
+        match &self.authorization {
+            Authorization::None => request,
+            Authorization::Basic => self.registry.with_credentials(request),
+            Authorization::Bearer(token) => request.bearer_auth(token),
+        }
+    }
+
+    /// Answers a challenge as in <https://distribution.github.io/distribution/spec/auth/token/>.
+    async fn authenticate(&self, rejection: Response) -> Result<Authorization, Error> {
+        #[derive(Deserialize)]
+        struct Grant {
+            token: Option<String>,
+            access_token: Option<String>,
+        }
+        let Some(realm) = bearer_parameter(&rejection, "realm") else { return Ok(Authorization::Basic) };
+        let scope = format!("repository:{}:pull", self.reference.repository());
+        let query = [("scope", Some(scope)), ("service", bearer_parameter(&rejection, "service"))];
+        let response = self.registry.with_credentials(self.client.get(realm).query(&query)).send().await?;
+        let grant = serde_json::from_slice::<Grant>(&read_body(response, "token", MAX_METADATA_BYTES).await?).ok();
+        let token = grant.and_then(|grant| grant.token.filter(|token| !token.is_empty()).or(grant.access_token));
+        token.map(Authorization::Bearer).ok_or_else(|| Error::Request("the token service returned no token".to_owned()))
+    }
+}
+
+fn bearer_parameter(response: &Response, name: &str) -> Option<String> {
+    let headers = response.headers().get_all(WWW_AUTHENTICATE).into_iter();
+    let mut challenges = headers.filter_map(|header| http_auth::parse_challenges(header.to_str().ok()?).ok()).flatten();
+    let bearer = challenges.find(|challenge| challenge.scheme.eq_ignore_ascii_case("bearer"))?;
+    bearer.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_unescaped())
+}
+
+/// Reads a successful response. The body of any other is never read, so a redirect cannot leak it into a condition.
+async fn read_body(mut response: Response, name: &'static str, limit: usize) -> Result<Vec<u8>, Error> {
+    match response.status() {
+        StatusCode::OK => {}
+        StatusCode::NOT_FOUND => return Err(Error::NotFound(name)),
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => return Err(Error::Unauthorized),
+        status => return Err(Error::Request(format!("HTTP {status} for the {name}"))),
+    }
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if body.len() + chunk.len() > limit {
+            return Err(Error::Request(format!("the response for the {name} exceeds {limit} bytes")));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
+/// An OCI descriptor without `urls`, with which the author of an artifact could send the controller to any address.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Descriptor {
+    media_type: String,
+    digest: String,
+    size: usize,
+}
+
+/// Returns the layer with the manifests. Like Flux, accepts any single tar.gz layer, as `oras` and `crane` push them.
+fn find_layer(manifest: &[u8]) -> Result<Descriptor, Error> {
+    #[derive(Deserialize)]
+    struct OciManifest {
+        config: Descriptor,
+        layers: Vec<Descriptor>,
+    }
+    let OciManifest { config, layers } = serde_json::from_slice(manifest)
+        .map_err(|_| Error::NotManifests("a multi-platform container image, or has an unknown format"))?;
+    match (config.media_type.as_str(), <[Descriptor; 1]>::try_from(layers)) {
+        (HELM_CONFIG, _) => Err(Error::NotRendered("the artifact is a packaged Helm chart".to_owned())),
+        (_, Ok([layer])) if layer.size <= MAX_LAYER_BYTES => Ok(layer),
+        (IMAGE_CONFIG_MEDIA_TYPE | IMAGE_DOCKER_CONFIG_MEDIA_TYPE, _) => Err(Error::NotManifests("a container image")),
+        (_, Ok(_)) => Err(Error::TooLarge("the layer exceeds 8 MiB; publish only the manifests")),
+        (_, Err(_)) => Err(Error::NotManifests("not a single layer")),
+    }
+}
+
+fn sha256(bytes: &[u8]) -> String {
+    format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
+}
+
+async fn within<T>(deadline: Duration, future: impl Future<Output = T>) -> Result<T, Error> {
+    let result = tokio::time::timeout(deadline, future).await;
+    result.map_err(|_| Error::Request(format!("timed out after {}s", deadline.as_secs())))
+}
+
+#[cfg(test)]
+#[path = "registry_test.rs"]
+mod tests;
