@@ -68,6 +68,7 @@ pub use v1alpha1::payload::fields::{
     AssignedFields, CLUSTER_PLACEHOLDER, FieldValue, FieldsPayload, Location, PathSegment, Workload,
 };
 pub use v1alpha1::payload::health_check::HealthCheckExpr;
+pub use v1alpha1::payload::hook::{Hook, HookDeletePolicy, HookEvent};
 pub use v1alpha1::payload::images::{IfMissing, WorkloadKind, WorkloadPayload, images_hash};
 pub use v1alpha1::payload::manifest::{AssignedManifests, Manifest, Manifests};
 pub use v1alpha1::payload::overrides::{Override, PatchOp, PatchOperation, PatchTarget};

@@ -4,7 +4,7 @@ pub(super) mod fields;
 pub(super) mod normalize;
 pub(super) mod order;
 
-use crds::{Intent, Manifest, ObjectRef, short_sha256};
+use crds::{Hook, Intent, Manifest, ObjectRef, short_sha256};
 use serde_json::Value;
 
 use super::errors::Rejection;
@@ -25,13 +25,29 @@ pub struct DesiredObjects {
     pub hash: String,
     /// Objects that must exist, in manifest order.
     pub objects: Vec<DesiredObject>,
+    /// The install and upgrade hooks. A rollback has none.
+    pub hooks: Vec<DesiredHook>,
     /// Objects to prune. Those that the rollout created are deleted, and the others are orphaned.
     pub to_prune: Vec<ObjectRef>,
     /// True for a rollback, which forces conflicts and prunes immediately.
     pub is_rollback: bool,
 }
 
+/// An install or upgrade hook.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DesiredHook {
+    /// The hook's object.
+    pub target: DesiredObject,
+    /// When the hook runs and is deleted.
+    pub settings: Hook,
+}
+
 impl DesiredObjects {
+    /// Returns everything that the payload lists.
+    pub(crate) fn objects_and_hooks(&self) -> impl Iterator<Item = &DesiredObject> {
+        self.objects.iter().chain(self.hooks.iter().map(|hook| &hook.target))
+    }
+
     /// Excludes from a rollback the objects that the rollout has pruned or released and that another rollout has taken
     /// over. The hub releases the claims on such objects when the run succeeds (rule 7).
     pub(crate) fn exclude_taken_over(&mut self, state: &ManifestState, is_taken: impl Fn(&ObjectRef) -> bool) {
@@ -191,6 +207,7 @@ pub fn desired_state(
         None if is_unchanged_since(assignment, state, snapshot_id) => Ok(DesiredObjects {
             hash: snapshot_id.to_owned(),
             objects: Vec::new(),
+            hooks: Vec::new(),
             to_prune: Vec::new(),
             is_rollback: true,
         }),
@@ -222,7 +239,14 @@ fn build_desired_state(
     let may_prune = |object: &&ObjectRef| if is_rollback { state.has_saved(object) } else { is_listed(object) };
     let to_prune =
         state.inventory.iter().map(|entry| &entry.object).filter(is_undesired).filter(may_prune).cloned().collect();
-    DesiredObjects { hash, objects, to_prune, is_rollback }
+    let mut desired = DesiredObjects { hash, objects: Vec::new(), hooks: Vec::new(), to_prune, is_rollback };
+    for target in objects {
+        match Hook::parse(&target.manifest).filter(|_| !is_rollback && !target.is_field_patch) {
+            Some(settings) => desired.hooks.push(DesiredHook { target, settings }),
+            None => desired.objects.push(target),
+        }
+    }
+    desired
 }
 
 /// Returns the desired objects for a rollback to this snapshot.

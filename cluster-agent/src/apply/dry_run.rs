@@ -82,6 +82,7 @@ impl Applier {
             results.rejected.extend(rejected);
         }
         results.rejected.extend(irreversible);
+        results.rejected.extend(Box::pin(self.preflight_hooks(ctx)).await?);
         Ok(results)
     }
 
@@ -277,7 +278,7 @@ impl SyncContext<'_> {
             || entry.is_some_and(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash))
     }
 
-    fn is_forced(&self) -> bool {
+    pub(super) fn is_forced(&self) -> bool {
         self.assignment.spec.manifests.as_ref().is_some_and(|manifests| manifests.force_conflicts)
     }
 

@@ -48,7 +48,7 @@ impl Applier {
         let patched = target.fields.as_ref().zip(live).map(|((set, fields), live)| set.restore_fields(live, fields));
         let (live, next) = patched.as_ref().map_or((None, &target.manifest), |patched| (live, patched));
         let role = match Policy::bound_role(&target.object, next) {
-            Some(role) => match ctx.desired.objects.iter().find(|other| other.object.is_same(&role)) {
+            Some(role) => match ctx.desired.objects_and_hooks().find(|other| other.object.is_same(&role)) {
                 Some(desired) => Some(desired.manifest.clone()),
                 None => self.read_role(&role).await?,
             },

@@ -2,6 +2,7 @@
 //!
 //! This module does the I/O. The decisions are made by the state machine.
 
+mod hooks;
 mod inherit;
 mod read;
 mod unreadable;
@@ -178,6 +179,9 @@ impl Applier {
         }
         // Health checks are the user's code, so they run only after the policy check and the dry run.
         ctx.apply_readiness_overrides().await;
+        if let Some(result) = Box::pin(self.run_pre_hooks(ctx)).await? {
+            return Ok(result);
+        }
         let mut next = state_machine::next_step(assignment, &ctx.diff());
         if let NextStep::Apply { drifted } = next {
             if let Some(wait_reason) = self.sync_objects(ctx, drifted).await? {
@@ -193,6 +197,7 @@ impl Applier {
             (_, Some(error)) => Err(error.into()),
             (NextStep::Report(mut assessment), None) => {
                 self.add_pod_state(ctx, &mut assessment).await;
+                let assessment = Box::pin(self.run_post_hooks(ctx, assessment)).await?;
                 self.finish_sync(ctx, assessment).await
             }
             // An object was modified concurrently. The next reconcile identifies the field manager.

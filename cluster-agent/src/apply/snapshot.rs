@@ -5,6 +5,7 @@
 //! point.
 
 pub mod config_map;
+pub mod hooks;
 mod inherit;
 
 use crds::{AssignedRollout, ObjectRef, short_sha256};
@@ -54,6 +55,9 @@ pub struct StartedChange {
     pub hash: String,
     /// The run of the rollout that the change belongs to.
     pub rollout: AssignedRollout,
+    /// The progress of the change's hooks, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hooks: Option<hooks::HookProgress>,
 }
 
 /// The state of the objects at one point in time.
@@ -248,7 +252,8 @@ impl ManifestState {
                 });
             }
         }
-        self.applying = Some(StartedChange { hash: hash.to_owned(), rollout: rollout.clone() });
+        let hooks = self.applying.take().filter(|started| started.hash == hash).and_then(|started| started.hooks);
+        self.applying = Some(StartedChange { hash: hash.to_owned(), rollout: rollout.clone(), hooks });
         self.rollback_checked = None;
         self.retained.retain(|object| !current.iter().any(|saved| saved.object.is_same(object)));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::{ObjectRef, ROLLOUT_LABEL, is_dns_label, is_dns_part};
 use kube::api::{
-    DeleteParams, DynamicObject, Patch, PatchParams, Preconditions, PropagationPolicy, ValidationDirective,
+    DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy, ValidationDirective,
 };
 use kube::{Api, Client};
 use serde_json::{Value, json};
@@ -55,6 +55,23 @@ pub async fn apply(
     let applied =
         cluster::call_mutation("apply an object", api.patch(&object.name, &parameters, &Patch::Apply(body))).await?;
     Ok(to_json(&applied))
+}
+
+/// Creates an object from a [`body`] and returns the result. Unlike [`apply`], fails if the object exists.
+pub async fn create(
+    client: &Client,
+    (object, kind): (&ObjectRef, &Kind),
+    body: &Value,
+    manager: &str,
+    dry_run: bool,
+) -> Result<Value, Error> {
+    let parameters = PostParams { dry_run, field_manager: Some(manager.to_owned()) };
+    let request = kube::core::Request::new(api(client, object, kind).resource_url());
+    let created = async {
+        let request = request.create(&parameters, body.to_string().into_bytes()).map_err(kube::Error::BuildRequest)?;
+        client.request::<DynamicObject>(request).await
+    };
+    Ok(to_json(&cluster::call_mutation("create an object", created).await?))
 }
 
 /// Patches an object from `live` to `next` and returns the result, or `None` if they are equal.

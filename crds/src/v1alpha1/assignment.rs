@@ -360,6 +360,9 @@ pub enum ReportOutcome {
     /// Another field manager has changed the images three times within an hour. The message names the manager. The
     /// agent applies nothing until it receives a new assignment.
     Contended,
+    /// An install or upgrade hook has failed. The message names the hook and the cause. The hook runs again only in
+    /// another run or after a retry.
+    HookFailed,
 }
 
 impl ReportOutcome {
@@ -379,6 +382,7 @@ impl ReportOutcome {
             Self::Drifted => "Drifted",
             Self::ManagedByGitOps => "ManagedByGitOps",
             Self::Contended => "Contended",
+            Self::HookFailed => "HookFailed",
         }
     }
 }

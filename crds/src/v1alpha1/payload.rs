@@ -4,6 +4,7 @@ pub(crate) mod artifact;
 pub(crate) mod bundle;
 pub(crate) mod fields;
 pub(crate) mod health_check;
+pub(crate) mod hook;
 pub(crate) mod images;
 pub(crate) mod manifest;
 pub(crate) mod overrides;

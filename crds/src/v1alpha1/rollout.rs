@@ -68,7 +68,8 @@ pub struct ClusterScopeRolloutSpec {
     /// metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
     /// a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
     /// when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
-    /// hooks, are never applied. The Accepted condition lists them.
+    /// hooks, are never applied. The Accepted condition lists them. Install and upgrade hooks run in weight order, once
+    /// per cluster and run. A rollback or a drift repair runs no hook and undoes none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     #[x_kube(validation = Rule::new("self.all(one, one.kind != 'Secret' || one.apiVersion != 'v1')").message("Secrets cannot be rolled out, because anyone who can read rollouts could read their data").reason(Reason::FieldValueForbidden))]

@@ -12,7 +12,7 @@ use crate::process::Launch;
 /// The minimum set of controllers needed for workloads. Each additional controller costs memory.
 const CONTROLLERS: &str = "deployment-controller,replicaset-controller,statefulset-controller,daemonset-controller,\
                            job-controller,garbage-collector-controller,namespace-controller,serviceaccount-controller,\
-                           serviceaccount-token-controller";
+                           serviceaccount-token-controller,ttl-after-finished-controller";
 
 /// The ports of one control plane, all on 127.0.0.1.
 pub(super) struct Ports {

@@ -31,6 +31,8 @@ enum Check {
     DependsOn,
     /// Like `Image`, and the rollback window opens.
     Window,
+    /// The run succeeds.
+    Succeeds,
     Manifests,
     ArgoCd,
     Agentless,
@@ -41,12 +43,13 @@ enum Check {
 type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 10] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 11] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
     ("depends-on.yaml", Check::DependsOn),
     ("drift.yaml", Check::Image),
+    ("hooks.yaml", Check::Succeeds),
     ("manifests.yaml", Check::Manifests),
     ("queue.yaml", Check::Image),
     ("rbac.yaml", Check::Rbac),
@@ -160,6 +163,7 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
                 let status = wait_for_phase(playground, &name, Phase::Succeeded).await;
                 assert!(status.rollback.unwrap().window_ends_at.is_some());
             }
+            Check::Succeeds => drop(wait_for_phase(playground, &name, Phase::Succeeded).await),
             Check::Manifests => check_manifests(playground, &name).await,
             Check::ArgoCd => check_argo_cd(playground, &name).await,
             Check::Agentless => check_agentless(playground).await,

@@ -35,6 +35,7 @@ mod gates;
 mod gitops_workflow;
 mod health;
 mod history;
+mod hooks;
 mod hub_restore;
 mod installation;
 mod malicious_input;

@@ -7,6 +7,7 @@ pub(crate) mod claims;
 pub(crate) mod decision;
 pub(crate) mod dependencies;
 pub(crate) mod history;
+pub(crate) mod hooks;
 pub(crate) mod hub;
 pub(crate) mod inputs;
 pub mod manifests;

@@ -43,13 +43,14 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         waiting_on: reason_blocking_start(state, rollout, inputs),
         ..PlanResponse::default()
     };
-    plan.notes.extend(rollout.describe_excluded_hooks(usize::MAX));
+    plan.notes.extend(rollout.hooks.describe_excluded(usize::MAX));
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
     plan.delivers = planned_content(payload, &members, inputs);
     if would_restore(state, rollout, &members, inputs) {
         plan.notes.push(REVERT_NOTE.to_owned());
         return plan;
     }
+    plan.notes.extend(rollout.hooks.plan_notes());
     let waves = plan_waves(rollout, payload, &members, inputs);
     for wave in &waves {
         let step = wave.planned_step(inputs);

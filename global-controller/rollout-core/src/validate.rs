@@ -88,7 +88,7 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
         generation: object.metadata.generation.unwrap_or_default(),
         created_at: object.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time),
         payload: crds::Payload::from_spec(spec).map(Payload::new),
-        excluded_hooks: manifests::excluded_hooks(&spec.manifests),
+        hooks: manifests::hooks(&spec.manifests),
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
         pipeline,

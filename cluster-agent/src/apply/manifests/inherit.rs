@@ -53,8 +53,11 @@ impl SyncContext<'_> {
             self.assignment.spec.inherited.is_some() && snapshot.is_some_and(|snapshot| !snapshot.objects.is_empty());
         let current = self.diff().capture_current();
         let mut targets = self.desired.objects.iter().zip(&current);
-        observed.matches_payload =
-            self.desired.to_prune.is_empty() && targets.all(|(target, saved)| self.has_desired_values(target, saved));
+        // A revision that changes only hooks differs from the one that this rollout applied before.
+        let has_new_hooks = self.has_pending_hooks() && !self.stored.state.inventory.is_empty();
+        observed.matches_payload = !has_new_hooks
+            && self.desired.to_prune.is_empty()
+            && targets.all(|(target, saved)| self.has_desired_values(target, saved));
     }
 
     /// Returns true if an apply would change only the ownership of the object's fields.

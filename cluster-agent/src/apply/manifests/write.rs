@@ -115,7 +115,7 @@ impl Applier {
     }
 
     /// Persists the snapshot and the change that is about to be applied.
-    async fn begin_change(&self, ctx: &mut SyncContext<'_>, live_hash: String) -> Result<(), SyncError> {
+    pub(super) async fn begin_change(&self, ctx: &mut SyncContext<'_>, live_hash: String) -> Result<(), SyncError> {
         let current = ctx.diff().capture_for_rollback();
         let (state, live_objects) = (&mut ctx.stored.state, &ctx.live_objects);
         state.retained.retain(|object| live_objects.get(object).is_some());
@@ -180,7 +180,7 @@ impl Applier {
     }
 
     /// Applies one object and records it in the inventory, or returns a wait reason.
-    async fn apply_and_record(
+    pub(super) async fn apply_and_record(
         &self,
         ctx: &mut SyncContext<'_>,
         target: &DesiredObject,

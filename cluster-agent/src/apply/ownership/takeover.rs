@@ -20,6 +20,8 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const KUBECTL: &str = "kubectl";
 /// The field manager of client-side `kubectl apply`.
 const KUBECTL_CLIENT: &str = "kubectl-client-side-apply";
+/// The field manager of Helm, with both client-side and server-side apply.
+const HELM: &str = "helm";
 /// The keys that identify a managed fields entry.
 const ENTRY_KEYS: [&str; 4] = ["manager", "operation", "apiVersion", "subresource"];
 
@@ -30,7 +32,7 @@ pub(crate) struct Adoption {
     pub stale_fields: FieldSet,
     /// Fields that a forced adoption would remove. The snapshot must cover the same fields with or without force.
     pub stale_if_forced: FieldSet,
-    /// Fields set by `kubectl apply` that only a forced adoption would remove.
+    /// Fields set by `kubectl apply` or Helm that only a forced adoption would remove.
     pub conflicts: Vec<FieldPath>,
     /// The managed fields to write before applying, or `None` if they need no change.
     pub managed_fields: Option<Vec<Value>>,
@@ -121,19 +123,19 @@ impl Adopter<'_> {
     }
 
     /// Returns true if the rollout inherits this entry's fields: those of a deleted rollout or, when forced, of
-    /// `kubectl apply`.
+    /// `kubectl apply` or Helm.
     fn is_former_owner(&self, entry: &Value, is_forced: bool) -> bool {
         let is_applied = entry_string(entry, "manager") == KUBECTL && entry_string(entry, "operation") == "Apply";
         let is_client_side = owns_last_applied(entry) || entry_string(entry, "manager") == KUBECTL_CLIENT;
         let is_kubectl = entry_string(entry, "subresource").is_empty() && (is_applied || is_client_side);
-        self.is_deleted_rollout(entry_string(entry, "manager")) || (is_forced && is_kubectl)
+        self.is_deleted_rollout(entry_string(entry, "manager")) || (is_forced && (is_kubectl || is_helm(entry)))
     }
 
     /// Returns the former owners' fields that are recorded in the object's API version.
     fn former_owner_fields(&self, live: &Value, is_forced: bool) -> FieldSet {
         let former = managed_entries(live)
             .filter(|entry| self.is_former_owner(entry, is_forced) && is_same_version(entry, live));
-        former.map(entry_fields).reduce(|all, set| all.union(&set)).unwrap_or_default()
+        former.map(inheritable_fields).reduce(|all, set| all.union(&set)).unwrap_or_default()
     }
 
     /// Returns the fields that remain with other managers, or `None` if ownership is unknown. A field that `kubectl
@@ -171,17 +173,21 @@ impl Adopter<'_> {
         let is_taken =
             |entry: &&Value| (self.is_own_entry(entry) || is_inherited(entry)) && is_same_version(entry, live);
         let own = managed_entries(live).filter(is_taken);
-        let mut set = own.map(entry_fields).reduce(|all, set| all.union(&set)).unwrap_or_default().union(stale);
+        let mut set = own.map(inheritable_fields).reduce(|all, set| all.union(&set)).unwrap_or_default().union(stale);
         if let Some(path) = self.preserved_replicas {
             set.remove(&path.names());
         }
         if !is_current_version {
             set = own_apply_entry.map(entry_fields).unwrap_or_default();
         }
-        let mut next_entries: Vec<Value> = Vec::new();
-        for entry in managed_entries(live)
-            .filter(|entry| !self.is_own_entry(entry) && !self.is_former_owner(entry, self.is_forced))
-        {
+        // Without force, the apply proceeds only if it changes and removes none of Helm's fields. Helm releases them
+        // then too, because it would otherwise conflict with the next revision.
+        let is_released = |entry: &Value| is_helm(entry) && (self.is_forced || is_stale_known);
+        let released = managed_entries(live).filter(|entry| is_released(entry));
+        let mut next_entries: Vec<Value> = released.filter_map(with_release_metadata_only).collect();
+        for entry in managed_entries(live).filter(|entry| {
+            !self.is_own_entry(entry) && !self.is_former_owner(entry, self.is_forced) && !is_released(entry)
+        }) {
             let mut entry = entry.clone();
             let remaining_fields = entry_fields(&entry);
             if !remaining_fields.intersection(stale).is_empty() && is_same_version(&entry, live) {
@@ -207,6 +213,32 @@ impl Adopter<'_> {
         // The API server treats an empty list as "unchanged".
         (!is_same && !next_entries.is_empty()).then_some(next_entries)
     }
+}
+
+fn is_helm(entry: &Value) -> bool {
+    entry_string(entry, "manager") == HELM && entry_string(entry, "subresource").is_empty()
+}
+
+/// Returns the metadata that `helm install` adds and `helm template` omits. It stays with Helm, so that Helm can manage
+/// the release again. `--create-namespace` sets the label `name`.
+fn release_metadata() -> FieldSet {
+    FieldSet::from(json!({"f:metadata": {
+        "f:annotations": {"f:meta.helm.sh/release-name": {}, "f:meta.helm.sh/release-namespace": {}},
+        "f:labels": {"f:app.kubernetes.io/managed-by": {}, "f:name": {}},
+    }}))
+}
+
+/// Returns the fields that the rollout can take over from an entry.
+fn inheritable_fields(entry: &Value) -> FieldSet {
+    if is_helm(entry) { entry_fields(entry).minus(&release_metadata()) } else { entry_fields(entry) }
+}
+
+/// Reduces an entry to the [`release_metadata`]. Returns `None` if it owns none.
+fn with_release_metadata_only(entry: &Value) -> Option<Value> {
+    let fields = Some(entry_fields(entry).intersection(&release_metadata())).filter(|fields| !fields.is_empty())?;
+    let mut entry = entry.clone();
+    entry["fieldsV1"] = fields.into();
+    Some(entry)
 }
 
 /// Parses the manifest in the last-applied annotation.

@@ -176,14 +176,14 @@ fn all_kubectl_fields_are_inherited_without_baseline() {
 fn fields_of_other_managers_are_kept() {
     let (mut live, predicted_new) = (recorded_object("kubectl"), recorded_object("without-shim"));
     let labels = json!({"f:metadata": {"f:labels": {"f:team": {}}}, "f:spec": {"f:minReadySeconds": {}}});
-    let entry = json!({"manager": "helm", "operation": "Update", "apiVersion": "apps/v1", "fieldsV1": labels});
+    let entry = json!({"manager": "operator", "operation": "Update", "apiVersion": "apps/v1", "fieldsV1": labels});
     live["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
     live["metadata"]["labels"] = json!({"team": "a"});
     live["spec"]["minReadySeconds"] = 5.into();
     let adoption = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     let paths = path_strings(&adoption.stale_fields);
     assert!(!paths.iter().any(|path| path.contains("team") || path.contains("minReady")), "{paths:?}");
-    assert_eq!(owners(&adoption), ["helm", OWN_MANAGER]);
+    assert_eq!(owners(&adoption), ["operator", OWN_MANAGER]);
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn mutually_exclusive_field_is_removed_regardless_of_owner() {
     let live = deployment_with_owners(
         &json!({"paused": true, "strategy": {"type": "RollingUpdate", "rollingUpdate": limits}}),
         &[(
-            "helm",
+            "operator",
             json!({"f:paused": {}, "f:strategy": {"f:type": {}, "f:rollingUpdate": {".": {}, "f:maxSurge": {}}}}),
         )],
     );
@@ -279,7 +279,7 @@ fn env_value_is_removed_when_switching_to_value_from() {
     };
     let variable = |field: &str| json!({".": {}, r#"k:{"name":"A"}"#: {".": {}, "f:name": {}, field: {}}});
     let live =
-        deployment_with_owners(&pods(json!([{"name": "A", "value": "x"}])), &[("helm", set(variable("f:value")))]);
+        deployment_with_owners(&pods(json!([{"name": "A", "value": "x"}])), &[("operator", set(variable("f:value")))]);
     let from = json!([{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]);
     let predicted_new = deployment_with_owners(&pods(from), &[(OWN_MANAGER, set(variable("f:valueFrom")))]);
     let location = ["spec", "template", "spec", "containers", "[]", "env", "[]"].map(str::to_owned).to_vec();

@@ -7,15 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::artifact::Artifact;
+use super::hook::{self, Hook};
 use crate::common::copy_on_write::CopyOnWrite;
 use crate::{AssignedFields, HealthCheckExpr, ObjectRef, Override, short_sha256};
-
-/// The annotations with which Helm and Argo CD mark a hook. Each holds a comma-separated list of events.
-const HOOK_ANNOTATIONS: [&str; 2] = ["helm.sh/hook", "argocd.argoproj.io/hook"];
-/// The hook events of an installation or an upgrade. This is an allowlist, so that a misspelled or future event is never
-/// applied.
-const INSTALL_EVENTS: [&str; 8] =
-    ["pre-install", "post-install", "pre-upgrade", "post-upgrade", "crd-install", "PreSync", "Sync", "PostSync"];
 
 /// A Kubernetes object, in the form that `kubectl apply` accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -37,10 +31,12 @@ impl Manifest {
     /// Returns true if the object is a Helm or Argo CD hook without an install or upgrade event, such as a delete,
     /// rollback or test hook. Such an object is never sent to a member (rule 3).
     pub fn is_excluded_hook(&self) -> bool {
-        let annotations = self.0.pointer("/metadata/annotations");
-        let mut lists = HOOK_ANNOTATIONS.iter().filter_map(|key| annotations?.get(key)).peekable();
-        let is_install = |event: &str| INSTALL_EVENTS.iter().any(|known| known.eq_ignore_ascii_case(event.trim()));
-        lists.peek().is_some() && !lists.filter_map(Value::as_str).flat_map(|list| list.split(',')).any(is_install)
+        hook::is_excluded(&self.0)
+    }
+
+    /// Returns the object's settings if it is an install or upgrade hook (rule 64).
+    pub fn hook(&self) -> Option<Hook> {
+        Hook::parse(&self.0)
     }
 }
 
@@ -112,6 +108,14 @@ pub struct AssignedManifests {
     /// and the outcome is Rejected with the field and manager in the message. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force_conflicts: bool,
+    /// Whether install and upgrade hooks are skipped, because the cluster returns to content that it has already run.
+    /// Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_hooks: bool,
+    /// The time at which a user last retried this assignment, in Unix milliseconds. A failed hook runs again when the
+    /// value changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried_at: Option<i64>,
     /// Custom health checks that replace the agent's built-in checks for some kinds. At most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]

@@ -31,6 +31,16 @@ pub static TWO: SharedFleet = SharedFleet::new("two", |dir| {
     ]);
     Options { nodes: 3, ..Options::new(dir, 2, 1).named(&[EAST, WEST]).with_manifests("shop", rules) }
 });
+/// One member, where rollouts may apply the kinds of a typical chart in any namespace.
+pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
+    let cluster_manifests = json!([
+        {"apiGroups": [""], "resources": ["namespaces", "configmaps", "serviceaccounts", "services", "pods"]},
+        {"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles", "rolebindings"]},
+        {"apiGroups": ["batch"], "resources": ["jobs"]},
+        {"apiGroups": ["apps"], "resources": ["deployments"]},
+    ]);
+    Options { cluster_manifests, ..Options::new(dir, 1, 1).named(&[EAST]) }
+});
 /// Three members whose agents may only set images.
 pub static THREE: SharedFleet = SharedFleet::new("three", |dir| Options::new(dir, 3, 1).named(&[EAST, WEST, MARS]));
 /// Ten numbered members and three controllers.

@@ -102,6 +102,9 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
         record.phase = record.phase.restarted_at(now);
     }
     let mut spec = RolloutAssignmentSpec { fence: Fence::default(), ..current.clone() };
+    if let Some(manifests) = spec.manifests.as_mut().filter(|_| record.retried_at == now) {
+        manifests.retried_at = Some(now);
+    }
     policy.write_to(&mut spec);
     push_assignment(draft, spec);
 }
@@ -148,7 +151,8 @@ fn build_spec(
             let overrides = run.payload.overrides_for(member, draft.inputs.labels_of(member));
             let health_check_exprs = run.payload.health_check_exprs.clone();
             let assigned = AssignedManifests::of(manifests, &run.payload.overrides, overrides);
-            (None, Some(AssignedManifests { health_check_exprs, ..assigned }))
+            let skip_hooks = run.is_restoring() || accepted_hash(draft, member).as_ref() == Some(&assigned.hash);
+            (None, Some(AssignedManifests { skip_hooks, health_check_exprs, ..assigned }))
         }
         Content::Fields(fields) => {
             let set = run.payload.fields_for(member, draft.inputs.labels_of(member));

@@ -49,6 +49,7 @@ fn handle_member_failures(draft: &mut Draft<'_>, kind: CampaignKind) {
                 "did not become healthy because another field manager keeps changing the workload".to_owned()
             }
             Some(ReportOutcome::Reverted) => format!("{timed_out} and was reverted by its agent"),
+            Some(ReportOutcome::HookFailed) => "has a failed hook".to_owned(),
             _ => timed_out,
         };
         fail_member(draft, kind, &run, &problem, &failure_text);

@@ -187,6 +187,7 @@ fn record_after_report(
             ReportOutcome::Progressing
             | ReportOutcome::ManualPodDeletion
             | ReportOutcome::Healthy
+            | ReportOutcome::HookFailed
             | ReportOutcome::Reverted,
         ) => next.updated = UpdateStatus::Yes,
         (MemberPhase::Applying { .. }, _) if report.is_drifted() => next.updated = UpdateStatus::Yes,

@@ -27,9 +27,9 @@ pub enum Error {
         /// The object after the patch.
         after: String,
     },
-    /// The patch changes whether the object is an excluded hook. All members must receive the same set of objects.
+    /// The patch changes whether or when the object is a hook. All members must receive the same set of objects.
     #[error(
-        "patch changes the hook annotation of {object}: it must not add or remove a delete, rollback or test hook; set the annotation in spec.manifests"
+        "patch changes the hook annotation of {object}: it must not add or remove a hook or its events; set the annotation in spec.manifests"
     )]
     HookChanged {
         /// The object, such as "Job shop/cleanup".
@@ -83,7 +83,8 @@ pub(crate) fn apply_patch(manifest: &Manifest, operations: &[PatchOperation]) ->
         }
     }
     let patched = Manifest(value);
-    if patched.is_excluded_hook() != manifest.is_excluded_hook() {
+    let events = |manifest: &Manifest| (manifest.is_excluded_hook(), manifest.hook().map(|hook| hook.events));
+    if events(&patched) != events(manifest) {
         return Err(Error::HookChanged { object: before.to_string() });
     }
     let after = patched.object();

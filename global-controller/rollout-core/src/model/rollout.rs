@@ -7,7 +7,7 @@ use crds::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::common::format;
+use crate::model::hooks::HookSummary;
 use crate::{Millis, Pipeline};
 
 /// A validated rollout spec. Created only by [`crate::validate`], or deserialized from a record of one.
@@ -24,9 +24,9 @@ pub struct Rollout {
     pub created_at: Millis,
     /// The payload to deliver. Without one, the rollout waits with reason `NoPayload`.
     pub payload: Option<Payload>,
-    /// The hooks in `spec.manifests` that members never receive, such as "Job shop/cleanup". At most 100.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub excluded_hooks: Vec<String>,
+    /// The hooks among the manifests.
+    #[serde(default, skip_serializing_if = "HookSummary::is_empty")]
+    pub hooks: HookSummary,
     /// The members selected by name, in canary order and without duplicates.
     pub targets: Vec<String>,
     /// Selects additional members by label.
@@ -158,12 +158,6 @@ impl Rollout {
     /// Returns the revision of the spec, whether or not it is queued.
     pub(crate) fn newest_revision(&self) -> Option<&Revision> {
         self.queued.as_ref().or(self.payload.as_ref().map(|payload| &payload.revision))
-    }
-
-    /// Returns a lowercase sentence that lists up to `max_names` excluded hooks, or `None` if there are none.
-    pub(crate) fn describe_excluded_hooks(&self, max_names: usize) -> Option<String> {
-        let names = format::list_bounded(&self.excluded_hooks, max_names);
-        (!names.is_empty()).then(|| format!("hooks without an install or upgrade event are not applied: {names}"))
     }
 
     /// Returns whether the rollout can have a gate: its payload serves requests, or it defines an analysis.

@@ -508,5 +508,5 @@ pub(crate) fn progress_deadline(run: &Run, name: &str, record: &MemberRecord, in
 
 /// Returns whether the outcome means that the agent has stopped trying to make the member healthy.
 fn is_terminal_failure(outcome: ReportOutcome) -> bool {
-    matches!(outcome, ReportOutcome::Reverted | ReportOutcome::Contended)
+    matches!(outcome, ReportOutcome::Reverted | ReportOutcome::Contended | ReportOutcome::HookFailed)
 }

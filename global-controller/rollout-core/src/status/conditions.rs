@@ -31,7 +31,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
         }
         (DesiredState::Present { rollout }, _) => {
             let unmeasured = (!rollout.can_be_measured()).then(|| NO_REQUESTS_MESSAGE.to_owned());
-            let hooks = rollout.describe_excluded_hooks(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
+            let hooks = rollout.hooks.describe_excluded(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
             let parts = ["Spec is valid".to_owned()]
                 .into_iter()
                 .chain(view.state().starvation_warning())

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Problems;
 use crate::common::format;
+use crate::model::hooks::HookSummary;
 use crate::model::manifests::{MAX_DEPTH, depth};
 use crate::{JsonSize, MANIFESTS_LIMIT, Target};
 
@@ -60,16 +61,19 @@ pub(super) fn check_manifests(manifests: &[Manifest], problems: &mut Problems) -
     problems.require(
         manifests.is_empty() || !seen.is_empty(),
         FIELD,
-        &format::list(&excluded_hooks(manifests)),
+        &format::list(&hooks(manifests).excluded),
         "must have an object to apply: hooks without an install or upgrade event never run",
     );
     Some(size)
 }
 
-/// Returns the display names of the hooks that members never receive.
-pub(super) fn excluded_hooks(manifests: &[Manifest]) -> Vec<String> {
-    let hooks = manifests.iter().filter(|manifest| manifest.is_excluded_hook());
-    hooks.map(|hook| format::truncate_middle(&hook.object().to_string(), MAX_NAME_BYTES)).collect()
+/// Summarizes the hooks.
+pub(super) fn hooks(manifests: &[Manifest]) -> HookSummary {
+    let mut hooks = HookSummary::default();
+    for manifest in manifests {
+        hooks.add(manifest);
+    }
+    hooks
 }
 
 /// Checks one object, either as written or after a patch.
@@ -90,7 +94,12 @@ pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRe
         "must be a single object; list the items as separate manifests",
     );
     let is_valid_name = (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(['/', '%']);
-    problems.require(is_valid_name, &format!("{field}.metadata.name"), name, "must be a name of 1 to 253 characters");
+    let message = if manifest.0["metadata"]["generateName"].is_string() {
+        "must be set instead of generateName; a hook with a fixed name is created again in each run"
+    } else {
+        "must be a name of 1 to 253 characters"
+    };
+    problems.require(is_valid_name, &format!("{field}.metadata.name"), name, message);
     if !namespace.is_empty() {
         problems.check_dns_label(&format!("{field}.metadata.namespace"), namespace);
     }

@@ -611,9 +611,22 @@ fn rule_03_only_install_and_upgrade_hooks_are_delivered() {
         let expected = 1 + usize::from(is_delivered);
         assert_eq!((sent.len(), plan.delivers[0].objects.len()), (expected, expected), "{annotations}");
         for text in [plan.notes.concat(), sim.condition("Accepted").message] {
-            assert_eq!(text.contains("Job shop/hook"), !is_delivered, "{annotations}: {text}");
+            assert_eq!(text.contains("not applied: Job shop/hook"), !is_delivered, "{annotations}: {text}");
         }
     }
+}
+
+#[test]
+fn rule_64_plan_lists_hooks_by_event_and_weight() {
+    let first = hook("argocd.argoproj.io/hook: PreSync, argocd.argoproj.io/sync-wave: '-1'")
+        .replace("name: hook", "name: first");
+    let sim = fleet(1, &[config("a"), hook("helm.sh/hook: pre-upgrade"), first]);
+    let notes = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs()).notes;
+    assert_eq!(
+        notes[..2],
+        ["pre-install hooks: Job shop/first", "pre-upgrade hooks: Job shop/first; then Job shop/hook"]
+    );
+    assert!(notes[2].contains("runs no hook and undoes none"), "{notes:?}");
 }
 
 #[test]

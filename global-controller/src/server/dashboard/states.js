@@ -27,6 +27,7 @@ export const OUTCOMES = {
   Reverted: "rolled back by the agent",
   Drifted: "drifted",
   Contended: "field manager conflict",
+  HookFailed: "hook failed",
   Withdrawn: "withdrawn",
 };
 

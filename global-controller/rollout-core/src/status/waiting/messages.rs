@@ -56,17 +56,7 @@ impl WaitingOn {
     fn message_with_reports(&self, rollout: &str) -> Option<String> {
         Some(match self {
             Self::ProgressDeadlineExceeded { members, deadline_seconds } => {
-                let contended = members.first.iter().all(|member| member.outcome == Some(ReportOutcome::Contended));
-                let subject = members.subject();
-                let headline = if contended {
-                    format!("Another field manager keeps changing the workload on {subject}")
-                } else {
-                    format!("Progress deadline ({}) exceeded on {subject}", format::duration(*deadline_seconds))
-                };
-                format!(
-                    "{headline}: {}. The rollout is on hold until the workload is healthy. {FIX_OR_ABORT} kubectl clusterrollout abort {rollout} --reason REASON",
-                    members.format_reports()
-                )
+                format_overdue(members, *deadline_seconds, rollout)
             }
             Self::WorkloadMissing { members, workload } => format!(
                 "{workload} or one of its containers is missing on {}: {}. Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip.",
@@ -608,4 +598,23 @@ impl MemberProblem {
             Some(outcome) => format!("{}: {message}", outcome.as_str()),
         }
     }
+}
+
+/// Formats the message for members that did not become healthy and are not rolled back automatically.
+fn format_overdue(members: &ShortList<MemberProblem>, deadline_seconds: i64, rollout: &str) -> String {
+    let all_report = |outcome| members.first.iter().all(|member| member.outcome == Some(outcome));
+    let (subject, reports) = (members.subject(), members.format_reports());
+    if all_report(ReportOutcome::HookFailed) {
+        return format!(
+            "A hook failed on {subject}: {reports}. Change the payload, abort the run, or run the hooks again: kubectl clusterrollout retry {rollout} --reason REASON"
+        );
+    }
+    let headline = if all_report(ReportOutcome::Contended) {
+        format!("Another field manager keeps changing the workload on {subject}")
+    } else {
+        format!("Progress deadline ({}) exceeded on {subject}", format::duration(deadline_seconds))
+    };
+    format!(
+        "{headline}: {reports}. The rollout is on hold until the workload is healthy. {FIX_OR_ABORT} kubectl clusterrollout abort {rollout} --reason REASON"
+    )
 }

@@ -1,0 +1,171 @@
+//! Decides which hooks run, in which order, and what happens to an object that already has a hook's name. No I/O.
+
+use crds::{HookDeletePolicy, HookEvent, ObjectRef, short_sha256};
+use serde_json::Value;
+
+use crate::apply::desired::{DesiredHook, DesiredObjects, order};
+use crate::apply::diff::completed_jobs::is_job;
+use crate::apply::field_set::{entry_string, managed_entries};
+use crate::apply::snapshot::hooks::HookProgress;
+use crate::cluster::objects::{self, is_terminating};
+use crate::health::live_objects::LiveObjects;
+
+/// The field manager that creates hook objects and does nothing else. A manifest cannot set managed fields, so it proves
+/// that the agent created an object. No rollout can have this name.
+pub(super) const CREATE_MANAGER: &str = "rollout.example.com:(hook)";
+/// The field manager that updates existing objects for hooks.
+pub(super) const UPDATE_MANAGER: &str = "rollout.example.com:(hook-update)";
+/// The annotation with the token of the event for which an object was created.
+const TOKEN_ANNOTATION: &str = "rollout.example.com/hook-run";
+pub(super) const TTL_POINTER: &str = "/spec/ttlSecondsAfterFinished";
+/// A Job's minimum TTL until its result is stored. It equals the longest progress deadline.
+const MIN_TTL_SECONDS: i64 = 86_400;
+
+/// What to do with an object that has the name of a hook that is about to start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Existing {
+    /// Use it as it is.
+    Keep,
+    /// Apply the manifest to it.
+    Update,
+    /// Delete it and create the hook's object.
+    Replace,
+    /// Leave it alone and use another name, because a Job or Pod runs only once.
+    Avoid,
+}
+
+/// Decides what happens to `live`. `token` identifies the current event, if it has started.
+pub(super) fn handle_existing(hook: &DesiredHook, live: &Value, token: Option<&str>) -> Existing {
+    let object = &hook.target.object;
+    let is_current = token.is_some_and(|token| live["metadata"]["annotations"][TOKEN_ANNOTATION] == token);
+    let is_replaced = hook.settings.delete_policies.contains(&HookDeletePolicy::BeforeCreation);
+    if (is_current && is_created_by_agent(live)) || (object.group(), object.kind.as_str()) == ("", "Secret") {
+        Existing::Keep
+    } else if may_delete(object, live) && (is_replaced || runs_to_completion(object) || is_terminating(live)) {
+        Existing::Replace
+    } else if runs_to_completion(object) {
+        Existing::Avoid
+    } else {
+        Existing::Update
+    }
+}
+
+/// Returns true if deletion policies apply to the object.
+pub(super) fn may_delete(object: &ObjectRef, live: &Value) -> bool {
+    order::may_delete(object) && is_created_by_agent(live)
+}
+
+fn is_created_by_agent(live: &Value) -> bool {
+    managed_entries(live).any(|entry| entry_string(entry, "manager") == CREATE_MANAGER)
+}
+
+/// Returns true for a Job or Pod. A hook of any other kind has succeeded once its object exists.
+pub(super) fn runs_to_completion(object: &ObjectRef) -> bool {
+    is_job(object) || (object.group(), object.kind.as_str()) == ("", "Pod")
+}
+
+/// Returns the name for a hook whose own name is taken. It has at most 63 characters, the limit for a Job.
+pub(super) fn alternate_name(name: &str) -> String {
+    format!("{}-{:.8}", format!("{name:.54}").trim_end_matches('.'), short_sha256(name))
+}
+
+/// Builds the object to create for a hook.
+pub(super) fn creation_body(hook: &DesiredHook, name: &str, rollout: &str, token: &str) -> Value {
+    let mut body = objects::body(&hook.target.manifest, rollout, None);
+    body["metadata"]["name"] = name.into();
+    body["metadata"]["annotations"][TOKEN_ANNOTATION] = token.into();
+    if let Some(ttl) = body.pointer_mut(TTL_POINTER).filter(|_| is_job(&hook.target.object))
+        && ttl.as_i64().is_some_and(|seconds| (0..MIN_TTL_SECONDS).contains(&seconds))
+    {
+        *ttl = MIN_TTL_SECONDS.into();
+    }
+    body
+}
+
+/// Returns `PreUpgrade` if one of the release's objects exists, and `PreInstall` otherwise.
+///
+/// Kinds that are never deleted outlive a failed installation, so they count only if the payload has no others.
+pub(super) fn first_event(desired: &DesiredObjects, live_objects: &LiveObjects) -> HookEvent {
+    let objects = || desired.objects.iter().map(|target| &target.object).chain(&desired.to_prune);
+    let counts_all = !objects().any(order::may_delete);
+    let exists = |object: &ObjectRef| live_objects.value(object).is_some_and(|live| !is_terminating(live));
+    if objects().filter(|object| counts_all || order::may_delete(object)).any(exists) {
+        HookEvent::PreUpgrade
+    } else {
+        HookEvent::PreInstall
+    }
+}
+
+/// Returns the hooks of an event, ordered by weight, kind and name.
+pub(super) fn hooks_of(desired: &DesiredObjects, event: HookEvent) -> Vec<DesiredHook> {
+    let mut hooks: Vec<_> =
+        desired.hooks.iter().filter(|hook| hook.settings.events.contains(&event)).cloned().collect();
+    hooks.sort_by(|first, second| first.target.object.name.cmp(&second.target.object.name));
+    order::sort_for_apply(&mut hooks, |hook| hook.target.object.clone());
+    hooks.sort_by_key(|hook| hook.settings.weight);
+    hooks
+}
+
+/// Returns true if post hooks must wait for objects that are not ready. `now` is in Unix milliseconds.
+///
+/// Some workloads need a post hook to become ready. An installation has nothing to damage, so it waits for only half of
+/// the deadline. An upgrade must not run hooks for a revision that is about to be rolled back.
+pub(super) fn awaits_objects(hooks: &[DesiredHook], progress: &HookProgress, deadline_seconds: i64, now: i64) -> bool {
+    let has_waited = now.saturating_sub(progress.since) / 1_000 >= deadline_seconds / 2;
+    let is_overruled = progress.event == HookEvent::PostInstall && has_waited;
+    !hooks.is_empty()
+        && progress.started.is_empty()
+        && hooks.iter().all(|hook| hook.settings.waits_for_objects)
+        && !is_overruled
+}
+
+#[cfg(test)]
+mod tests {
+    use crds::Manifest;
+    use serde_json::json;
+
+    use super::*;
+    use crate::apply::desired::DesiredObject;
+    use crate::cluster::assignment::fixtures::assignment;
+
+    fn hook(kind: &str, annotations: &str) -> DesiredHook {
+        let version = if kind == "Job" { "batch/v1" } else { "v1" };
+        let text = format!(
+            "{{apiVersion: {version}, kind: {kind}, metadata: {{name: a, annotations: {{helm.sh/hook: post-install, {annotations}}}}}}}"
+        );
+        let manifest: Manifest = crds::yaml::from_str(&text).unwrap();
+        DesiredHook { target: DesiredObject::from_manifest(&manifest), settings: manifest.hook().unwrap() }
+    }
+
+    #[test]
+    fn only_objects_that_the_agent_created_are_replaced() {
+        let keeps = "helm.sh/hook-delete-policy: hook-failed";
+        for (kind, policy, manager, token, expected) in [
+            ("Job", "", CREATE_MANAGER, "current", Existing::Keep),
+            ("Job", keeps, CREATE_MANAGER, "earlier", Existing::Replace),
+            ("Job", "", "helm", "current", Existing::Avoid),
+            ("ConfigMap", "", CREATE_MANAGER, "earlier", Existing::Replace),
+            ("ConfigMap", keeps, CREATE_MANAGER, "earlier", Existing::Update),
+            ("ConfigMap", "", UPDATE_MANAGER, "earlier", Existing::Update),
+            ("PersistentVolumeClaim", "", CREATE_MANAGER, "earlier", Existing::Update),
+            ("Secret", "", CREATE_MANAGER, "earlier", Existing::Keep),
+        ] {
+            let live = json!({"metadata": {"annotations": {TOKEN_ANNOTATION: token}, "managedFields": [{"manager": manager}]}});
+            assert_eq!(handle_existing(&hook(kind, policy), &live, Some("current")), expected, "{kind} {live}");
+        }
+        assert_eq!(alternate_name(&"a".repeat(63)).len(), 63);
+    }
+
+    #[test]
+    fn post_hooks_stop_waiting_only_in_an_installation_or_on_request() {
+        for (event, annotation, now, expected) in [
+            (HookEvent::PostInstall, "", 299_000, true),
+            (HookEvent::PostInstall, "", 300_000, false),
+            (HookEvent::PostUpgrade, "", 599_000, true),
+            (HookEvent::PostUpgrade, "rollout.example.com/hook-wait: 'false'", 0, false),
+        ] {
+            let progress = HookProgress::new(event, &assignment(1).spec, 0);
+            assert_eq!(awaits_objects(&[hook("Job", annotation)], &progress, 600, now), expected, "{event} {now}");
+        }
+    }
+}
