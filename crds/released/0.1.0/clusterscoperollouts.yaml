@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+13f87d88
+    rollout.example.com/release: 0.1.0+d68f116a
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -385,6 +385,61 @@ spec:
                   message: background requires metrics when compare is set, because successRate is then measured only during pauses
                   reason: FieldValueInvalid
                   rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+              artifact:
+                description: |-
+                  An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
+                  clusterrollout render --push or with flux push artifact. The objects are treated like those in manifests. Only
+                  the hub reads the registry, and a rollback never does. A digest with different objects starts a new run. Mutually
+                  exclusive with workload and manifests. 1 to 1000 objects, at most 8 MiB as JSON and 4 MiB compressed.
+                nullable: true
+                properties:
+                  digest:
+                    description: 'The digest of the artifact''s OCI manifest: sha256: and 64 hexadecimal digits.'
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  kinds:
+                    description: |-
+                      The kinds of the artifact's cluster-scoped objects, in lowercase and qualified with their API group, for example
+                      clusterrole.rbac.authorization.k8s.io. The user needs the deploy verb on each. If the artifact has a
+                      cluster-scoped object of another kind, the run does not start. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                  namespaces:
+                    description: |-
+                      The namespaces of the artifact's objects. The user needs the deploy verb on each. If the artifact has an object
+                      in another namespace, the run does not start. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                  url:
+                    description: |-
+                      The repository, without a tag or digest, for example oci://registry.example.com/shop/checkout. The controller
+                      must allow it (see registries in the hub chart's values). At most 255 characters.
+                    maxLength: 255
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be oci://HOST/REPOSITORY in lowercase, without a tag or digest
+                      reason: FieldValueInvalid
+                      rule: self.matches('^oci://[a-z0-9][-a-z0-9.]*(:[0-9]+)?(/[a-z0-9][-a-z0-9._]*)+$')
+                required:
+                - digest
+                - url
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .namespaces
+                  message: at least one of namespaces or kinds is required
+                  reason: FieldValueRequired
+                  rule: (has(self.namespaces) && size(self.namespaces) > 0) || (has(self.kinds) && size(self.kinds) > 0)
               clusterSelector:
                 description: Selects clusters by the labels of their `MemberCluster`, in addition to those in targetClusters.
                 nullable: true
@@ -531,7 +586,8 @@ spec:
                   metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
                   a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
                   when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
-                  hooks, are never applied. The Accepted condition lists them.
+                  hooks, are never applied. The Accepted condition lists them. Install and upgrade hooks run in weight order, once
+                  per cluster and run. A rollback or a drift repair runs no hook and undoes none.
                 items:
                   type: object
                   x-kubernetes-embedded-resource: true
@@ -1681,7 +1737,7 @@ spec:
             - fieldPath: .manifests
               message: manifests cannot be removed once set; delete the rollout instead
               reason: FieldValueRequired
-              rule: '!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || (has(self.manifests) && size(self.manifests) > 0)'
+              rule: '!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
             - fieldPath: .workload
               message: workload is required when an override sets images
               reason: FieldValueRequired
@@ -1689,11 +1745,19 @@ spec:
             - fieldPath: .manifests
               message: manifests is required when an override sets jsonPatch
               reason: FieldValueRequired
-              rule: '!has(self.overrides) || self.overrides.all(one, !has(one.jsonPatch)) || (has(self.manifests) && size(self.manifests) > 0)'
+              rule: '!has(self.overrides) || self.overrides.all(one, !has(one.jsonPatch)) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
             - fieldPath: .overrides
               message: overrides may only set images for containers that are listed in workload.images
               reason: FieldValueInvalid
               rule: '!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))'
+            - fieldPath: .artifact
+              message: artifact is mutually exclusive with workload and manifests
+              reason: FieldValueInvalid
+              rule: '!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))'
+            - fieldPath: .artifact
+              message: artifact cannot be removed once set; delete the rollout instead
+              reason: FieldValueRequired
+              rule: '!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
           status:
             default:
               observedGeneration: -1

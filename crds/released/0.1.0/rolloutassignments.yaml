@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+66a4a02a
+    rollout.example.com/release: 0.1.0+c5f951bc
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -310,6 +310,18 @@ spec:
                       type: integer
                     maxItems: 32
                     type: array
+                  retriedAt:
+                    description: |-
+                      The time at which a user last retried this assignment, in Unix milliseconds. A failed hook runs again when the
+                      value changes.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  skipHooks:
+                    description: |-
+                      Whether install and upgrade hooks are skipped, because the cluster returns to content that it has already run.
+                      Defaults to false.
+                    type: boolean
                 required:
                 - hash
                 type: object
@@ -587,6 +599,7 @@ spec:
                 - Drifted
                 - ManagedByGitOps
                 - Contended
+                - HookFailed
                 type: string
               rollbackRejection:
                 description: |-
