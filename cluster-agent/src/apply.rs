@@ -107,7 +107,7 @@ impl Applier {
     /// Only the highest fence may act. If the stored fences are lost while the hub is unreachable, the agent continues
     /// with the last known state.
     pub(crate) async fn check_fence(&self, assignment: &Assignment) -> Result<(), Error> {
-        let marks = self.fences.read().await?.marks.unwrap_or_default();
+        let marks = cluster::limits::hold_responses(self.fences.read()).await?.marks.unwrap_or_default();
         let mark = marks.get(&Target::from(&assignment.spec)).filter(|mark| mark.fence > assignment.spec.fence);
         let Some(mark) = mark else { return Ok(()) };
         if mark.rollout == assignment.spec.rollout.name {
@@ -141,10 +141,9 @@ impl Applier {
 
     /// Writes the stored state of the rollout.
     async fn save_state(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
-        let rollout = &ctx.assignment.spec.rollout.name;
-        match self.state_store.write(rollout, &mut ctx.stored).await {
+        match cluster::limits::hold_responses(self.state_store.write(&mut ctx.stored)).await {
             Ok(()) => Ok(()),
-            Err(error @ config_map::Error::TooLarge(_)) => {
+            Err(error @ config_map::Error::TooLarge) => {
                 Err(SyncError::Rejected(Rejection::Preflight(error.to_string())))
             }
             Err(config_map::Error::Cluster(error)) => Err(error.into()),

@@ -5,6 +5,7 @@
 
 pub mod assignment;
 pub mod assignment_cache;
+pub mod chunks;
 pub mod crd_install;
 pub mod discovery;
 pub mod gitops;
@@ -42,7 +43,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The idle time after which a connection is considered dead. API servers send a bookmark on each watch about once a
 /// minute, and this is 1.5 times that interval.
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
-/// The timeout for sending a request. Requests are at most one megabyte.
+/// The timeout for sending a request. Requests are at most 1.5 MiB.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error from a request to the API server.

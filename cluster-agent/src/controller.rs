@@ -16,11 +16,14 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
+use self::reconcile::bundles::BundleStore;
+use self::reconcile::slots::Slots;
 use crate::apply::Applier;
 use crate::apply::contention::DriftRepairs;
 use crate::apply::policy::Policy;
 use crate::apply::snapshot::config_map::StateStore;
 use crate::cluster::assignment_cache::{AssignmentCache, Writer};
+use crate::cluster::chunks::ChunkStore;
 use crate::cluster::crd_install;
 use crate::cluster::discovery::DiscoveryCache;
 use crate::cluster::id::ClusterId;
@@ -143,7 +146,11 @@ impl MemberController {
             policy: policy.clone(),
             metrics: Arc::clone(&metrics),
         };
+        let hub = Arc::new(hub);
+        let chunks = ChunkStore(Api::namespaced(client.clone(), namespace));
         let reconciler = Reconciler {
+            bundles: BundleStore { chunks, hub: Arc::clone(&hub), cache: Arc::clone(&cache) },
+            slots: Slots::default(),
             applier,
             assignments: Api::all(client.clone()),
             cache: Arc::clone(&cache),
@@ -156,7 +163,6 @@ impl MemberController {
             problems: Arc::clone(&problems),
             metrics: Arc::clone(&metrics),
         };
-        let hub = Arc::new(hub);
         let admission = Admission {
             member: member.to_owned(),
             cluster_id,
@@ -269,7 +275,10 @@ impl MemberController {
     async fn run_while_bound(&self, tasks: &mut JoinSet<()>) -> Result<(), crate::cluster::Error> {
         let binding = self.admission.wait().await?;
         let states = &self.reconciler.applier.state_store;
-        let delete_state = move |rollout: String| async move { states.delete(&states.read(&rollout).await?).await };
+        let delete_state = move |rollout: String| async move {
+            self.reconciler.bundles.delete(&rollout).await?;
+            states.delete(&states.read(&rollout).await?).await
+        };
         limits::hold_responses(self.admission.take_over(&binding, delete_state)).await?;
         self.problems.clear(ProblemReason::BindingFailed);
         *tasks = self.spawn_leader_tasks();

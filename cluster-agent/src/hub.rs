@@ -22,12 +22,15 @@ mod upload;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crds::{BundleRequest, ManifestBundle};
 use reqwest::{Client, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The timeout of one request to one replica. The response to a report is sent once a quorum has persisted it.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for fetching a bundle from one replica. It allows 4 MiB at 15 kB/s. Pings detect a dead connection sooner.
+const BUNDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The maximum number of bytes of an error response that are kept for logging.
 const MAX_REASON_BYTES: usize = 512;
 
@@ -121,22 +124,40 @@ impl HubClient {
 
     /// Posts `body` as [`Self::send`] does and discards the response.
     pub async fn post<T: Serialize + Sync>(&self, path: &str, body: &T) -> Result<(), Error> {
-        self.send(path, body).await.map(drop)
+        self.send(path, body, REQUEST_TIMEOUT).await.map(drop)
     }
 
     /// Posts `body` as [`Self::send`] does and decodes the JSON response.
     pub async fn request<T: Serialize + Sync, R: DeserializeOwned>(&self, path: &str, body: &T) -> Result<R, Error> {
-        let response = self.send(path, body).await?;
+        let response = self.send(path, body, REQUEST_TIMEOUT).await?;
         let url = response.url().clone();
         response.json().await.map_err(|source| Error::Unreachable { url, source })
     }
 
+    /// Fetches the bytes of a bundle. Stops reading once they exceed the limit for a bundle.
+    pub async fn fetch_bundle(&self, request: &BundleRequest) -> Result<Vec<u8>, Error> {
+        let (mut response, mut bytes) = (self.send("/v1/bundles", request, BUNDLE_TIMEOUT).await?, Vec::new());
+        while bytes.len() <= ManifestBundle::MAX_COMPRESSED_BYTES {
+            match response.chunk().await {
+                Ok(Some(chunk)) => bytes.extend_from_slice(&chunk),
+                Ok(None) => break,
+                Err(source) => return Err(Error::Unreachable { url: response.url().clone(), source }),
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Posts to the preferred replica, then to the others in order, until one accepts or rejects the request.
-    async fn send<T: Serialize + Sync>(&self, path: &str, body: &T) -> Result<reqwest::Response, Error> {
+    async fn send<T: Serialize + Sync>(
+        &self,
+        path: &str,
+        body: &T,
+        timeout: Duration,
+    ) -> Result<reqwest::Response, Error> {
         let first = self.preferred_index.load(Ordering::Relaxed);
         let mut failure = Error::NoUrls;
         for offset in 0..self.urls.len() {
-            match self.post_to(first.wrapping_add(offset), path, body).await {
+            match self.post_to(first.wrapping_add(offset), path, body, timeout).await {
                 Err(error) if !error.is_rejection() && !error.is_not_bound() => failure = error,
                 result => return result,
             }
@@ -149,12 +170,13 @@ impl HubClient {
         index: usize,
         path: &str,
         body: &T,
+        timeout: Duration,
     ) -> Result<reqwest::Response, Error> {
         let url = self.url(index, path).ok_or(Error::NoUrls)?;
         let sent = self
             .with_binding(self.http_client.post(url.clone()))
             .headers(telemetry::trace_headers())
-            .timeout(REQUEST_TIMEOUT)
+            .timeout(timeout)
             .json(body)
             .send()
             .await;

@@ -26,7 +26,9 @@ pub use api::plan::{
 pub use api::runs::{
     DecisionRecord, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails, RunList, RunRecord,
 };
-pub use common::api_level::{AGENT_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL, MANIFESTS_API_LEVEL};
+pub use common::api_level::{
+    AGENT_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL, MANIFESTS_API_LEVEL, PACKAGES_API_LEVEL,
+};
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
@@ -35,6 +37,7 @@ pub use common::text::{LOG_HINT, one_line, shorten_message, truncate_middle};
 pub use common::time::{micro_time_from_millis, millis_from_time, time_from_millis};
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};
 pub use protocol::binding::*;
+pub use protocol::bundle_request::BundleRequest;
 pub use protocol::enrollment::*;
 pub use protocol::member_query::{MemberQuery, MemberQueryResponse, QueryResult};
 pub use protocol::problem::*;

@@ -1,6 +1,7 @@
 //! Messages between the hub and its agents.
 
 pub(crate) mod binding;
+pub(crate) mod bundle_request;
 pub(crate) mod enrollment;
 pub(crate) mod member_query;
 pub(crate) mod problem;

@@ -182,7 +182,7 @@ pub fn desired_state(
     if assignment.effective_intent() != Intent::Rollback {
         let manifests = spec.manifests.as_ref();
         let mut objects: Vec<DesiredObject> =
-            manifests.iter().flat_map(|all| &all.objects).map(DesiredObject::from_manifest).collect();
+            assignment.manifests().map(|manifest| DesiredObject::from_manifest(&manifest)).collect();
         if let Some(fields) = manifests.and_then(|all| all.fields.as_ref()) {
             objects.push(fields::desired_patch(fields).map_err(Rejection::Invalid)?);
         }

@@ -35,6 +35,12 @@ pub enum Error {
     /// An object was modified concurrently during every apply attempt. Holds the object's display name.
     #[error("{0} was modified concurrently while the agent was updating it; retrying")]
     ObjectChanged(String),
+    /// The bundle could not be fetched from the hub or stored. Holds the reason.
+    #[error("failed to fetch the manifests of this revision; retrying: {0}")]
+    Bundle(String),
+    /// The stored bundle was incomplete and has been deleted.
+    #[error("the stored manifests are damaged; fetching them again")]
+    BundleDamaged,
     /// Another pod holds the Lease.
     #[error("this pod does not hold the Lease")]
     LeaseNotHeld,
@@ -54,6 +60,7 @@ impl Error {
     pub(crate) fn is_persistent(&self) -> bool {
         match self {
             Self::Cluster(error) | Self::Object { source: error, .. } => error.may_persist(),
+            Self::Bundle(_) => true,
             _ => false,
         }
     }
@@ -62,7 +69,7 @@ impl Error {
     pub(crate) fn as_str(&self) -> &'static str {
         match self {
             _ if self.is_conflict() => "conflict",
-            Self::Cluster(_) | Self::Object { .. } => "error",
+            Self::Cluster(_) | Self::Object { .. } | Self::Bundle(_) | Self::BundleDamaged => "error",
             Self::Rejected(_) | Self::NotAllowed(_) => "rejected",
             Self::AssignmentChanged(_) => "assignment_changed",
             Self::ObjectChanged(_) => "object_changed",
@@ -202,8 +209,8 @@ pub(super) fn should_report(assignment: &Assignment, error: &Error) -> bool {
     let applies = matches!(spec.intent, Intent::Apply | Intent::Rollback) && spec.on_drift == OnDrift::Repair;
     let is_transient = match error {
         Error::Cluster(_) | Error::Object { .. } => error.is_conflict(),
-        Error::ObjectChanged(_) => true,
-        Error::NotAllowed(_) => false,
+        Error::BundleDamaged | Error::ObjectChanged(_) => true,
+        Error::Bundle(_) | Error::NotAllowed(_) => false,
         Error::LeaseNotHeld | Error::Superseded(_) | Error::Rejected(_) | Error::AssignmentChanged(_) => return false,
     };
     applies && (!is_transient || assignment.reported_outcome().is_none() || assignment.is_overdue)

@@ -5,6 +5,7 @@
 //! point.
 
 pub mod config_map;
+mod encoding;
 pub mod hooks;
 mod inherit;
 
@@ -13,6 +14,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::field_set::{FieldSet, entry_string, managed_entries};
+
+/// The maximum number of references in an assignment and its stored state. A rollback lists each of a payload's 1,000
+/// objects three times, and the state adds those of earlier revisions. The member controls both, and references are
+/// compared pairwise.
+pub const MAX_REFERENCES: usize = 12_000;
 
 /// The stored state of one rollout.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -7,13 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use crds::{
-    AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, ObjectRef, OnDeadline, PreviousState,
+    AssignedWorkload, Deadline, DeadlineState, Fence, GROUP, Intent, Manifest, ObjectRef, OnDeadline, PreviousState,
     ReportOutcome, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, VERSION, WorkloadKind,
 };
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
+
+use crate::common::packed::Packed;
 
 /// The annotation with the hash of the spec as sent by the hub. A mismatch means that the API server pruned a field
 /// unknown to its CRD, or that a user edited the spec.
@@ -84,6 +87,9 @@ pub struct FinishedJob {
     pub failure: Option<String>,
 }
 
+/// The objects of a bundle and their manifests, in order.
+pub type BundledObjects = Arc<[(ObjectRef, Packed)]>;
+
 /// An assignment together with the state that the agent needs to reconcile it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Assignment {
@@ -101,6 +107,8 @@ pub struct Assignment {
     /// Jobs that are known to have finished and been deleted, in addition to those in the status. Set by the
     /// reconciler.
     pub finished_jobs: Vec<FinishedJob>,
+    /// The objects that the spec omits because they come from an artifact. Empty during a rollback. Set by the reconciler.
+    pub bundled: BundledObjects,
     revision_since: Fence,
     rollback_rejection: Option<String>,
 }
@@ -121,6 +129,7 @@ impl Assignment {
             is_overdue: false,
             repairs_exhausted: false,
             finished_jobs: Vec::new(),
+            bundled: BundledObjects::default(),
             spec,
         }
     }
@@ -131,6 +140,18 @@ impl Assignment {
         status.applied_hash.as_deref()
     }
 
+    /// Returns the inline or bundled manifests. Each is parsed when it is reached, so do not collect them.
+    pub fn manifests(&self) -> impl Iterator<Item = Manifest> {
+        let inline = self.spec.manifests.iter().flat_map(|manifests| manifests.objects.iter().cloned());
+        inline.chain(self.bundled.iter().map(|(_, manifest)| Manifest(manifest.unpack())))
+    }
+
+    /// Returns references to the objects of the manifests and of the field patch.
+    pub fn references(&self) -> impl Iterator<Item = ObjectRef> {
+        let inline = self.spec.manifests.iter().flat_map(|manifests| manifests.references());
+        inline.chain(self.bundled.iter().map(|(object, _)| object.clone()))
+    }
+
     /// Returns the field patch, if the assignment is one.
     pub fn fields(&self) -> Option<&crds::AssignedFields> {
         self.spec.manifests.as_ref()?.fields.as_ref()
@@ -139,7 +160,7 @@ impl Assignment {
     /// Returns true if `object` is a `CronJob` of which the assignment changes nothing but images. The policy treats
     /// that like the images of an `apps/v1` workload.
     pub fn sets_only_cron_job_images(&self, object: &ObjectRef) -> bool {
-        let has_manifests = self.spec.manifests.as_ref().is_some_and(|manifests| !manifests.objects.is_empty());
+        let has_manifests = self.spec.manifests.as_ref().is_some_and(|all| all.bundled || !all.objects.is_empty());
         let fields = self.fields().filter(|fields| fields.object == *object && object.is_cron_job() && !has_manifests);
         fields.is_some_and(|fields| fields.set.iter().all(|field| field.container(object).is_some()))
     }

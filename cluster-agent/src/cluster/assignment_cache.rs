@@ -1,13 +1,14 @@
 //! A watch cache of the local assignments. They are the last known desired state and drive everything that the agent
 //! does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crds::{AssignedWorkload, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec};
+use crds::{AssignedWorkload, BundleRequest, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec};
 use kube::ResourceExt as _;
 use kube::runtime::reflector::{self, ObjectRef, Store};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::cluster::assignment::{Target, WorkloadTarget};
@@ -18,6 +19,8 @@ pub struct AssignmentCache {
     store: Store<RolloutAssignment>,
     synced: AtomicBool,
     changes: watch::Sender<()>,
+    /// The bundle of each rollout that has one, and the [`object_id`] of each of its objects.
+    bundles: Mutex<BTreeMap<String, (BundleRequest, BTreeSet<u64>)>>,
 }
 
 /// Writes watch events into the cache.
@@ -27,7 +30,8 @@ impl AssignmentCache {
     /// Creates an empty cache and its writer.
     pub fn new() -> (Arc<Self>, Writer) {
         let (store, writer) = reflector::store();
-        let cache = Self { store, synced: AtomicBool::new(false), changes: watch::Sender::new(()) };
+        let cache =
+            Self { store, synced: AtomicBool::new(false), changes: watch::Sender::new(()), bundles: Mutex::default() };
         (Arc::new(cache), writer)
     }
 
@@ -96,10 +100,30 @@ impl AssignmentCache {
 
     /// Returns true if the assignment of a rollout that has none of these UIDs includes the object.
     pub fn is_referenced_except_by(&self, uids: &[&String], object: &crds::ObjectRef) -> bool {
-        let others = self.store.state_filter(|assignment| {
-            !uids.contains(&&assignment.spec.rollout.uid) && references_object(&assignment.spec, object)
-        });
-        !others.is_empty()
+        let (id, assignments) = (object_id(object), self.all());
+        let bundles = self.bundles.lock();
+        let is_bundled = |spec: &RolloutAssignmentSpec| {
+            let indexed = bundles.get(&spec.rollout.name).filter(|(_, ids)| ids.contains(&id));
+            indexed.is_some_and(|(request, _)| BundleRequest::of(spec).as_ref() == Some(request))
+        };
+        let mut others = assignments.iter().map(|other| &other.spec).filter(|spec| !uids.contains(&&spec.rollout.uid));
+        others.any(|spec| is_bundled(spec) || references_object(spec, object))
+    }
+
+    /// Records the objects of a bundle. `ids` is empty if the bundle is not stored yet.
+    pub fn index_bundle(&self, request: &BundleRequest, ids: BTreeSet<u64>) {
+        let mut bundles = self.bundles.lock();
+        if !ids.is_empty() || bundles.get(&request.rollout).is_none_or(|(indexed, _)| indexed != request) {
+            bundles.insert(request.rollout.clone(), (request.clone(), ids));
+        }
+    }
+
+    /// Returns the assigned bundles that [`Self::index_bundle`] has not recorded.
+    pub fn unindexed_bundles(&self) -> Vec<BundleRequest> {
+        let requests = self.all().into_iter().filter_map(|assignment| BundleRequest::of(&assignment.spec));
+        let mut bundles = self.bundles.lock();
+        bundles.retain(|rollout, _| self.get(rollout).is_some());
+        requests.filter(|request| bundles.get(&request.rollout).is_none_or(|(indexed, _)| indexed != request)).collect()
     }
 
     /// Returns a receiver that is notified of every change.
@@ -124,4 +148,37 @@ fn references_object(spec: &RolloutAssignmentSpec, object: &crds::ObjectRef) -> 
     });
     let objects = spec.manifests.iter().flat_map(|manifests| manifests.references());
     spec.intent != Intent::Withdraw && workload.chain(objects).any(|reference| reference.is_same(object))
+}
+
+/// Returns a stable hash of an object's identity, without its API version. A collision only prevents a deletion or a
+/// restore of a pruned object.
+pub fn object_id(object: &crds::ObjectRef) -> u64 {
+    u64::from_str_radix(&crds::short_sha256(&format!("{} {object}", object.group()))[..16], 16).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::watcher::Event;
+
+    use super::*;
+    use crate::testing::objects::{config_map_ref, manifest_assignment};
+
+    #[test]
+    fn assignment_references_the_objects_of_its_current_bundle() {
+        let (cache, mut writer) = AssignmentCache::new();
+        let (mut assignment, object) = (manifest_assignment(&[]), config_map_ref("a"));
+        assignment.spec.manifests.as_mut().unwrap().bundled = true;
+        writer.apply_watcher_event(&Event::Apply(assignment.clone()));
+        let request = cache.unindexed_bundles().remove(0);
+        cache.index_bundle(&request, [object_id(&object)].into());
+        // A concurrent reconcile read the head before the bundle was stored.
+        cache.index_bundle(&request, BTreeSet::new());
+        assert!(cache.is_referenced_except_by(&[], &object));
+        assert!(!cache.is_referenced_except_by(&[], &config_map_ref("b")));
+        assert!(!cache.is_referenced_except_by(&[&assignment.spec.rollout.uid], &object));
+
+        assignment.spec.intent = Intent::Withdraw;
+        writer.apply_watcher_event(&Event::Apply(assignment));
+        assert!(!cache.is_referenced_except_by(&[], &object));
+    }
 }

@@ -4,7 +4,7 @@
 //! levels:
 //!
 //! 1. The client's [`layer`] limits each response and watch event before it is parsed.
-//! 2. A scope limits what one task keeps: see [`hold_responses`] and [`hold_buffers`].
+//! 2. A scope limits what one task keeps: see [`hold_responses`], [`hold_packed`] and [`hold_buffers`].
 //! 3. In a remote agent, a [`Budget`] limits the sum of all scopes of one member.
 //!
 //! Only the request that exceeds a limit fails. Scopes are task-local, so a spawned task must be wrapped in one.
@@ -28,9 +28,11 @@ const MAX_RESPONSE_BYTES: usize = 8 * MIB;
 /// The maximum parsed size of a response or watch event. etcd stores up to 1.5 MiB, and real objects take up to 30
 /// times their length.
 const MAX_PARSED_BYTES: usize = 64 * MIB;
-/// The maximum size of one scope. Applying the largest payload receives each object about six times, at up to 15 MiB
-/// for all objects.
+/// The maximum size of one scope. Applying the largest payload keeps about six packed versions of each object, at up to
+/// 24 MiB for all objects with their managed fields.
 const MAX_SCOPE_BYTES: usize = 192 * MIB;
+/// The number of copies of a response that exist while it is received: in the layer, in the client, and as spare capacity.
+const BUFFER_COPIES: usize = 3;
 /// The maximum number of pages of one list. At 100 objects per page, it exceeds the Kubernetes limit of 150,000 pods.
 pub(super) const MAX_PAGES: usize = 4_096;
 /// The maximum number of workload watches, and of object watches, for an agentless member. Each one has a connection
@@ -131,7 +133,11 @@ enum Retention {
 struct Scope {
     budget: Option<Arc<Budget>>,
     retention: Retention,
+    /// The maximum of `held`.
+    limit: usize,
     held: Cell<usize>,
+    /// The length of the longest response.
+    longest: Cell<usize>,
     /// The number of consecutive requests that continued a list.
     pages: Cell<usize>,
 }
@@ -142,12 +148,19 @@ tokio::task_local! {
 
 impl Scope {
     fn new(budget: Option<Arc<Budget>>, retention: Retention) -> Self {
-        Self { budget, retention, held: Cell::new(0), pages: Cell::new(0) }
+        Self {
+            budget,
+            retention,
+            limit: MAX_SCOPE_BYTES,
+            held: Cell::new(0),
+            longest: Cell::new(0),
+            pages: Cell::new(0),
+        }
     }
 
     fn grow(&self, bytes: usize) -> Result<(), LimitError> {
         let held = self.held.get().saturating_add(bytes);
-        if held > MAX_SCOPE_BYTES {
+        if held > self.limit {
             return Err(LimitError::Scope);
         }
         if let Some(budget) = self.budget.as_ref().filter(|_| bytes > 0)
@@ -176,6 +189,23 @@ pub fn hold_responses<F: Future>(work: F) -> impl Future<Output = F::Output> {
     SCOPE.scope(Scope::new(current_budget(), Retention::Responses), Box::pin(work))
 }
 
+/// Runs a step of a [`hold_responses`] operation that keeps at most one response, without its parsed form. When the step
+/// ends, only the length of its longest response still counts. If that exceeds a limit, the next response fails.
+pub fn hold_packed<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let work = Box::pin(work);
+    async move {
+        let mut step = Scope::new(current_budget(), Retention::Responses);
+        step.limit = SCOPE.try_with(|outer| outer.limit.saturating_sub(outer.held.get())).unwrap_or(step.limit);
+        let (output, kept) = SCOPE.scope(step, async { (work.await, SCOPE.with(|step| step.longest.get())) }).await;
+        // Outside a scope, nothing is counted.
+        let _ = SCOPE.try_with(|outer| {
+            outer.held.set(outer.held.get() + kept);
+            outer.budget.as_ref().map(|budget| budget.used.fetch_add(kept, Ordering::Relaxed))
+        });
+        output
+    }
+}
+
 /// Runs a long-lived task that drops each response before the next one, such as a watch. Its longest response counts
 /// until it ends, because buffers keep their capacity.
 ///
@@ -190,7 +220,12 @@ pub fn hold_buffers<F: Future>(work: F) -> impl Future<Output = F::Output> {
 ///
 /// Fails if the scope or the budget is full.
 pub fn hold_value(subject: &str, value: &impl Serialize) -> Result<(), LimitError> {
-    reserve_parsed(value_size(value)).inspect_err(|exceeded| report(subject, *exceeded))
+    hold_bytes(subject, value_size(value))
+}
+
+/// Like [`hold_value`], for data whose size is known.
+pub fn hold_bytes(subject: &str, bytes: usize) -> Result<(), LimitError> {
+    reserve_parsed(bytes).inspect_err(|exceeded| report(subject, *exceeded))
 }
 
 /// Estimates the heap memory of a value, in bytes.
@@ -204,10 +239,15 @@ pub fn value_size(value: &impl Serialize) -> usize {
 ///
 /// Fails if the JSON is malformed or would take more memory than a response may.
 pub fn parse_embedded<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
-    if crds::parsed_size(json.as_bytes()) > MAX_PARSED_BYTES {
+    if !can_parse(json) {
         return Err(serde_json::Error::custom(LimitError::ParsedSize));
     }
     serde_json::from_str(json)
+}
+
+/// Returns true if the JSON is small enough for [`parse_embedded`].
+pub fn can_parse(json: &str) -> bool {
+    crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES
 }
 
 /// Returns the maximum size of the current member's assignment cache in bytes, or `None` in an in-cluster agent.
@@ -242,7 +282,10 @@ fn with_scope(check: impl FnOnce(&Scope) -> Result<(), LimitError>) -> Result<()
 /// Reserves memory for a buffer that grows by `added` bytes to `total` bytes.
 fn reserve_buffer(added: usize, total: usize) -> Result<(), LimitError> {
     with_scope(|scope| match scope.retention {
-        Retention::Responses => scope.grow(added),
+        Retention::Responses => {
+            scope.longest.set(scope.longest.get().max(total / BUFFER_COPIES));
+            scope.grow(added)
+        }
         Retention::Buffers => scope.grow(total.saturating_sub(scope.held.get())),
     })
 }

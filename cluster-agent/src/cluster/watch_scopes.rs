@@ -13,6 +13,8 @@ use crate::cluster::{api, resource};
 /// The maximum number of scopes of all rollouts together. It allows four for each of the 2,000 targets that a member can
 /// have. The periodic resync covers any others.
 const MAX_SCOPES: usize = 8_000;
+/// The maximum number of scopes of one rollout. Each watch has its own connection and buffers.
+const MAX_ROLLOUT_SCOPES: usize = 100;
 
 /// The scope of one watch: one kind in one namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +54,11 @@ impl WatchRegistry {
         let mut all = self.scopes.lock();
         let before = all.remove(rollout);
         let capacity = MAX_SCOPES.saturating_sub(all.values().map(BTreeSet::len).sum());
-        let scopes = all.entry(rollout.to_owned()).or_insert(scopes.iter().take(capacity).cloned().collect());
+        // Workloads come first, because their health changes most often.
+        let mut ranked: Vec<&WatchScope> = scopes.iter().collect();
+        ranked.sort_by_key(|scope| !["apps", "batch"].contains(&scope.group.as_str()));
+        ranked.truncate(capacity.min(MAX_ROLLOUT_SCOPES));
+        let scopes = all.entry(rollout.to_owned()).or_insert(ranked.into_iter().cloned().collect());
         if before.as_ref() != Some(scopes) {
             self.changed.notify_one();
         }

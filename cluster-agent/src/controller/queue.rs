@@ -13,6 +13,8 @@ use crate::common::backoff;
 
 /// The interval between reconciles of an assignment when nothing changes.
 pub const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// The same for a large payload that is not changing. Each reconcile reads all of its objects.
+const SLOW_RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// The minimum interval between reconciles of one assignment. It coalesces bursts of events and rate-limits fights with
 /// another field manager.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -30,6 +32,8 @@ const MAX_NAMES: usize = 4_096;
 pub enum Requeue {
     /// The reconcile succeeded. Requeue after [`RESYNC_INTERVAL`].
     Resync,
+    /// The reconcile of a large payload succeeded, and nothing is in progress. Requeue after a longer interval.
+    SlowResync,
     /// The reconcile succeeded. Requeue at this time, or after [`RESYNC_INTERVAL`] if that is sooner.
     At(Instant),
     /// The reconcile failed. Requeue with exponential backoff.
@@ -100,6 +104,7 @@ impl Schedule {
                 return;
             }
             Requeue::Resync => RESYNC_INTERVAL,
+            Requeue::SlowResync => SLOW_RESYNC_INTERVAL,
             Requeue::At(then) => then.saturating_duration_since(now).clamp(MIN_INTERVAL, RESYNC_INTERVAL),
             Requeue::Backoff => backoff::backoff_delay(failures, BACKOFF_RANGE.0, BACKOFF_RANGE.1, jitter),
         };

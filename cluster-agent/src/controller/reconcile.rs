@@ -2,8 +2,11 @@
 //!
 //! The [`Applier`] changes the cluster. This module reads the assignment, writes its status, and reports it to the hub.
 
+pub mod bundles;
 pub mod deadline;
+mod prepare;
 pub mod reported;
+pub mod slots;
 pub mod status;
 
 use std::sync::Arc;
@@ -14,13 +17,16 @@ use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use tracing::Instrument as _;
 
+use self::bundles::BundleStore;
 use self::deadline::Deadlines;
+use self::prepare::Heads;
 use self::reported::ReportedRollouts;
+use self::slots::Slots;
 use crate::apply::errors::Error;
 use crate::apply::manifests::RolloutObjects;
 use crate::apply::state_machine::{self, Assessment};
 use crate::apply::{Applier, SyncResult};
-use crate::cluster::assignment::Assignment;
+use crate::cluster::assignment::{Assignment, BundledObjects};
 use crate::cluster::assignment_cache::{AssignmentCache, is_active};
 use crate::cluster::lease::LeaseWatch;
 use crate::cluster::watch_scopes::WatchRegistry;
@@ -44,19 +50,25 @@ enum PassResult {
     AssignmentChanged(Box<RolloutAssignment>),
 }
 
-/// The live target of an assignment. At most one field is populated, and neither if the live state is not needed.
+/// The live target of an assignment. It has a workload or objects, or neither if the live state is not needed.
 #[derive(Default)]
 struct LiveTarget {
     /// The workload, if it exists.
     workload: Option<Workload>,
     /// The objects of a manifest rollout.
     objects: RolloutObjects,
+    /// True if the objects are too many or too large to be read often.
+    is_large: bool,
 }
 
 /// Reconciles assignments against the member cluster.
 pub struct Reconciler {
     /// Changes the member cluster.
     pub applier: Applier,
+    /// The manifests of artifact payloads.
+    pub bundles: BundleStore,
+    /// Bounds the concurrent passes over large payloads.
+    pub slots: Slots,
     /// API for the member's `RolloutAssignment` objects.
     pub assignments: Api<RolloutAssignment>,
     /// Watch cache of the local assignments.
@@ -161,11 +173,7 @@ impl Reconciler {
         self.watch_registry.forget(rollout);
     }
 
-    /// Runs one reconcile pass.
-    ///
-    /// The order matters (rule 15): read the workload, read the assignment with a quorum read, check the assignment's
-    /// fence, then check the Lease. If a newer assignment or Lease holder changes the workload after these checks, this
-    /// pod's write fails on the workload's `resourceVersion`.
+    /// Prepares and runs one reconcile pass.
     async fn reconcile_once(&self, rollout: &str, cached: &RolloutAssignment) -> Result<PassResult, Error> {
         // State is stored under the name in the spec, and forgotten under the object's name. If a user has edited the
         // former, a resync from the hub rewrites the assignment.
@@ -175,18 +183,41 @@ impl Reconciler {
         }
         let operation = "load the assignment";
         limits::hold_value(operation, cached).map_err(|source| cluster::Error::TooLarge { operation, source })?;
-        let mut live = LiveTarget::default();
+        let (heads, slot) = tokio::select! {
+            biased;
+            prepared = Box::pin(self.prepare(cached)) => prepared?,
+            // A rollback must not wait for the download or the slot of the revision that it replaces.
+            () = self.superseded(cached) => return Ok(PassResult::Done(Requeue::At(Instant::now()))),
+        };
+        let pass = Box::pin(self.run_pass(rollout, cached, heads));
+        let Some(slot) = slot else { return pass.await };
+        slot.run(pass).await
+    }
+
+    /// Runs one reconcile pass.
+    ///
+    /// The order matters (rule 15): read the workload, read the assignment with a quorum read, check the assignment's
+    /// fence, then check the Lease. If a newer assignment or Lease holder changes the workload after these checks, this
+    /// pod's write fails on the workload's `resourceVersion`.
+    async fn run_pass(&self, rollout: &str, cached: &RolloutAssignment, heads: Heads) -> Result<PassResult, Error> {
+        let mut live = LiveTarget { is_large: heads.is_large(), ..LiveTarget::default() };
+        let bundled = match &heads.bundle {
+            Some(head) => self.bundles.load(head).await?,
+            None => BundledObjects::default(),
+        };
         match &cached.spec.workload {
             None if cached.spec.intent == Intent::Withdraw => {
-                live.objects = self.applier.read_stored_state(&cached.spec).await?;
+                live.objects = self.applier.read_stored_state(heads.state).await?;
             }
             Some(_) if cached.spec.intent == Intent::Withdraw => {}
             // The agent may lack read permission for a workload that the policy does not let it change.
             Some(target) if self.applier.policy.check_images(target).is_some() => {}
             Some(target) => live.workload = self.applier.read_workload(target).await?,
             None => {
+                let mut assignment = Assignment::from_object(cached);
+                assignment.bundled = Arc::clone(&bundled);
                 live.objects =
-                    Box::pin(self.applier.read_objects(&Assignment::from_object(cached), &self.watch_registry)).await?;
+                    Box::pin(self.applier.read_objects(&assignment, heads.state, &self.watch_registry)).await?;
             }
         }
         let found = call("read the assignment", self.assignments.get_opt(rollout)).await;
@@ -203,6 +234,7 @@ impl Reconciler {
         }
         let mut assignment = Assignment::from_object(&current);
         assignment.is_overdue = self.deadlines.has_expired(&assignment);
+        assignment.bundled = bundled;
         assignment.finished_jobs = std::mem::take(&mut live.objects.finished_jobs);
         assignment.repairs_exhausted = self.applier.drift_repairs.are_exhausted(&assignment, Instant::now());
         if !assignment.is_intact {
@@ -225,6 +257,7 @@ impl Reconciler {
             (None, Intent::Withdraw) => {
                 self.applier.check_fence(assignment).await?;
                 self.applier.retain_stored_state(&assignment.spec, &mut live.objects).await?;
+                self.bundles.delete(&assignment.spec.rollout.name).await?;
                 let requeue = self.withdraw(assignment, current).await?;
                 self.applier.delete_stored_state(&assignment.spec, &live.objects).await;
                 return Ok(requeue);
@@ -236,7 +269,12 @@ impl Reconciler {
             return Ok(Requeue::Backoff);
         };
         let assignment = rollback_checked.as_deref().unwrap_or(assignment);
-        let requeue = self.report_status(assignment, current, assessment).await?;
+        let is_idle =
+            matches!(assessment.outcome, ReportOutcome::Observed | ReportOutcome::Healthy | ReportOutcome::Drifted);
+        let requeue = match self.report_status(assignment, current, assessment).await? {
+            Requeue::Resync if live.is_large && is_idle => Requeue::SlowResync,
+            requeue => requeue,
+        };
         error.map_or(Ok(requeue_at.map_or(requeue, Requeue::At)), Err)
     }
 

@@ -13,6 +13,7 @@ use crate::cluster::limits;
 use crate::controller::reconcile::Reconciler;
 
 /// The maximum number of concurrent reconciles. Each one waits for a few requests to the local API server.
+/// Reconciles that have a slot or wait for one do not count, so large payloads cannot occupy all workers.
 const MAX_CONCURRENT_RECONCILES: usize = 16;
 
 /// Runs the worker loop. Never returns. Dropping the future cancels the running reconciles.
@@ -21,9 +22,12 @@ pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler:
     queue.restart(|| cache.names());
     let mut running = JoinSet::new();
     let mut names: HashMap<Id, String> = HashMap::new();
+    let mut slot_users = reconciler.slots.users();
     loop {
+        let limit = MAX_CONCURRENT_RECONCILES + *slot_users.borrow_and_update();
         tokio::select! {
-            name = queue.next(|name| cache.is_rolling_back(name)), if running.len() < MAX_CONCURRENT_RECONCILES => {
+            Ok(()) = slot_users.changed() => {}
+            name = queue.next(|name| cache.is_rolling_back(name)), if running.len() < limit => {
                 let (reconciler, rollout) = (Arc::clone(&reconciler), name.clone());
                 let work = async move { reconciler.reconcile(&rollout).await };
                 let started = running.spawn(limits::hold_responses(work).in_current_span());

@@ -13,6 +13,9 @@ pub const FIELDS_API_LEVEL: i32 = 3;
 /// agent that runs on the hub needs this level.
 pub const HUB_API_LEVEL: i32 = 4;
 
+/// The API level that adds `artifact` and `substitute`.
+pub const PACKAGES_API_LEVEL: i32 = 5;
+
 /// The API level of agents in this release. It increases with each feature that a rollout can require of an agent. An
 /// agent never receives an assignment above its level.
-pub const AGENT_API_LEVEL: i32 = HUB_API_LEVEL;
+pub const AGENT_API_LEVEL: i32 = PACKAGES_API_LEVEL;

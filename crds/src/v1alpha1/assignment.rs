@@ -218,6 +218,7 @@ impl RolloutAssignmentSpec {
         match &self.manifests {
             _ if self.on_behalf_of.is_some() => crate::HUB_API_LEVEL,
             None => crate::FIRST_API_LEVEL,
+            Some(manifests) if manifests.bundled => crate::PACKAGES_API_LEVEL,
             Some(manifests) if manifests.fields.is_none() => crate::MANIFESTS_API_LEVEL,
             Some(_) => crate::FIELDS_API_LEVEL,
         }
@@ -288,9 +289,9 @@ pub struct RolloutAssignmentStatus {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub snapshot_lost: bool,
     /// The Jobs that have completed, as hashes of name and manifest (32 hexadecimal digits), oldest first. A completed
-    /// Job that is later deleted is not recreated. At most 100.
+    /// Job that is later deleted is not recreated. At most 1000.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 100), inner(length(max = 32)))]
+    #[schemars(length(max = 1000), inner(length(max = 32)))]
     pub completed_jobs: Vec<String>,
 }
 

@@ -48,7 +48,8 @@ impl ObjectRef {
     /// Returns true if both references identify the same object, ignoring the API version.
     pub fn is_same(&self, other: &Self) -> bool {
         let Self { api_version: _, kind, namespace, name } = self;
-        self.group() == other.group() && (kind, namespace, name) == (&other.kind, &other.namespace, &other.name)
+        // Large payloads compare a million pairs, and most of them differ in the name.
+        *name == other.name && *kind == other.kind && *namespace == other.namespace && self.group() == other.group()
     }
 }
 

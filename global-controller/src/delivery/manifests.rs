@@ -106,10 +106,11 @@ impl PayloadCache {
     /// other agent reports that they are missing.
     pub async fn insert_manifests(&self, spec: &RolloutAssignmentSpec, json: String) -> Result<[Bytes; 3], ReadError> {
         let needs_manifests = matches!(spec.intent, Intent::Observe | Intent::Apply);
-        // Field patches are already part of the assignment.
+        // Field patches are already part of the assignment, and agents fetch bundles.
         if let Some(manifests) = &spec.manifests
             && needs_manifests
             && manifests.fields.is_none()
+            && !manifests.bundled
             && manifests.objects.is_empty()
             && let Some(start) = json.find(MANIFESTS_START)
         {

@@ -4,6 +4,7 @@
 mod agent_test;
 mod batch_writer;
 mod binding;
+mod bundles;
 pub(crate) mod enrollment;
 pub(crate) mod ingest;
 pub(crate) mod problems;
@@ -79,6 +80,7 @@ pub(crate) fn router(context: &Context, budgets: Arc<WriteBudgets>, peer_client:
         .route("/v1/register", post(register))
         .route("/v1/reports", post(post_reports).with_state((ingest.clone(), BatchWriter::new(store.clone()))))
         .route("/v1/uploads", post(post_upload))
+        .route("/v1/bundles", post(bundles::fetch_bundle).with_state((ingest.clone(), Arc::clone(&context.payloads))))
         .with_state(ingest)
         .route("/v1/bind", post(binding::bind).with_state(bindings))
         .route("/v1/heartbeats", post(post_heartbeats).with_state(heartbeats))

@@ -10,7 +10,7 @@ use crate::cluster::assignment::{Assignment, FinishedJob};
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::{Readiness, string_at};
 
-/// Maximum number of completed Jobs to remember, as limited by the CRD schema.
+/// Maximum number of completed Jobs to remember, unless the revision itself has more.
 const MAX_JOBS: usize = 100;
 
 /// Returns true if the reference is to a Job.
@@ -86,7 +86,10 @@ pub(super) fn completed_job_ids(
             completed_ids.push(job_id);
         }
     }
-    completed_ids.split_off(completed_ids.len().saturating_sub(MAX_JOBS))
+    // Forgetting a Job of this revision would run it again.
+    let current: Vec<String> = desired.objects.iter().filter(|target| is_job(&target.object)).map(job_id).collect();
+    completed_ids.sort_by_cached_key(|id| current.contains(id));
+    completed_ids.split_off(completed_ids.len().saturating_sub(MAX_JOBS.max(current.len())))
 }
 
 #[cfg(test)]

@@ -35,8 +35,7 @@ impl Applier {
 
     /// Updates the inherited objects that the rollout has not listed. It may list them now, or another rollout may.
     pub(super) fn update_unlisted(&self, assignment: &Assignment, state: &mut ManifestState) {
-        let spec = &assignment.spec;
-        let listed: Vec<ObjectRef> = spec.manifests.iter().flat_map(|manifests| manifests.references()).collect();
+        let listed: Vec<ObjectRef> = assignment.references().collect();
         state.unlisted.retain(|object| !listed.iter().any(|other| other.is_same(object)));
         state.forget_unlisted(|object| self.cache.is_referenced_except_by(&assignment.own_uids(), object));
     }

@@ -8,17 +8,14 @@ use futures::{StreamExt as _, stream};
 use super::unreadable::classify_read_error;
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::errors::{Error, Rejection, SyncError};
-use crate::apply::snapshot::ManifestState;
 use crate::apply::snapshot::config_map::StoredState;
+use crate::apply::snapshot::{MAX_REFERENCES, ManifestState};
 use crate::apply::{Applier, MAX_CONCURRENCY, UnreadableObject};
 use crate::cluster::assignment::{Assignment, FinishedJob};
+use crate::cluster::chunks::Head;
 use crate::cluster::watch_scopes::{WatchRegistry, WatchScope};
 use crate::cluster::{self, objects};
 use crate::health::live_objects::{LiveObject, LiveObjects};
-
-/// The maximum number of references in an assignment and its stored state. A payload has at most 100 objects, and the
-/// state adds those of earlier revisions. The member controls both, and references are compared pairwise.
-const MAX_REFERENCES: usize = 2_000;
 
 /// The stored state and live objects of a rollout, as read for one reconcile.
 #[derive(Debug, Default)]
@@ -39,8 +36,8 @@ pub struct RolloutObjects {
 
 impl Applier {
     /// Reads the stored state of a withdrawn rollout.
-    pub async fn read_stored_state(&self, spec: &RolloutAssignmentSpec) -> Result<RolloutObjects, Error> {
-        Ok(RolloutObjects { stored: self.state_store.read(&spec.rollout.name).await?, ..RolloutObjects::default() })
+    pub async fn read_stored_state(&self, state: Head) -> Result<RolloutObjects, Error> {
+        Ok(RolloutObjects { stored: self.state_store.load(state).await?, ..RolloutObjects::default() })
     }
 
     /// Marks the stored state as retained if the withdrawal asks for that, or if the state is from a deleted rollout of
@@ -76,10 +73,11 @@ impl Applier {
     pub async fn read_objects(
         &self,
         assignment: &Assignment,
+        state: Head,
         watches: &WatchRegistry,
     ) -> Result<RolloutObjects, Error> {
         let rollout = &assignment.spec.rollout.name;
-        let mut rollout_objects = self.read_own_state(assignment).await?;
+        let mut rollout_objects = self.read_own_state(assignment, state).await?;
         let Some(objects) = objects_to_read(assignment, &rollout_objects.stored.state) else {
             let location = self.state_store.location(rollout);
             let message = format!("the assignment and {location} reference more than {MAX_REFERENCES} objects");
@@ -140,8 +138,8 @@ impl Applier {
     }
 
     /// Reads the stored state of the rollout, or the state that it inherits.
-    async fn read_own_state(&self, assignment: &Assignment) -> Result<RolloutObjects, Error> {
-        let mut stored = self.state_store.read(&assignment.spec.rollout.name).await?;
+    async fn read_own_state(&self, assignment: &Assignment, head: Head) -> Result<RolloutObjects, Error> {
+        let mut stored = self.state_store.load(head).await?;
         let inherited = self.find_inherited_state(assignment, &stored.state).await?;
         let is_inherited = inherited.is_some();
         if let Some(state) = inherited {
@@ -189,7 +187,7 @@ impl Applier {
 
 /// Returns true if the object is in the assignment's manifests, as opposed to an earlier revision.
 fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
-    let mut references = assignment.spec.manifests.iter().flat_map(|manifests| manifests.references());
+    let mut references = assignment.references();
     assignment.effective_intent() != Intent::Rollback && references.any(|item| item.is_same(object))
 }
 
@@ -198,7 +196,7 @@ fn is_assigned(assignment: &Assignment, object: &ObjectRef) -> bool {
 fn objects_to_read(assignment: &Assignment, state: &ManifestState) -> Option<Vec<ObjectRef>> {
     let saved = state.snapshot.iter().filter(|_| assignment.effective_intent() == Intent::Rollback);
     let saved = saved.flat_map(|snapshot| &snapshot.objects).map(|saved| saved.object.clone());
-    let manifests = assignment.spec.manifests.iter().flat_map(|manifests| manifests.references());
+    let manifests = assignment.references();
     let mut objects: Vec<ObjectRef> = Vec::new();
     let references: Vec<ObjectRef> = saved.chain(manifests).chain(state.objects()).collect();
     if references.len() + state.retained.len() > MAX_REFERENCES {

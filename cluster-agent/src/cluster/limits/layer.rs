@@ -9,13 +9,14 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use tower::{Layer, Service};
 
-use super::{LimitError, MAX_PARSED_BYTES, MAX_RESPONSE_BYTES, count_request, report, reserve_buffer, reserve_parsed};
+use super::{
+    BUFFER_COPIES, LimitError, MAX_PARSED_BYTES, MAX_RESPONSE_BYTES, count_request, report, reserve_buffer,
+    reserve_parsed,
+};
 
 /// The length at which the body of an error response is cut. The status code is kept. Only a validation error that
 /// quotes a large object is longer.
 const MAX_ERROR_BYTES: usize = 256 * 1024;
-/// The number of copies of a response that exist while it is received: here, in the client, and as spare capacity.
-const BUFFER_COPIES: usize = 3;
 /// The memory that an object in an array can take as a Rust struct, however few fields the JSON sets. `{}` becomes a
 /// `Pod` or a `Volume` of up to this size.
 pub(super) const STRUCT_BYTES: usize = 4 * 1024;

@@ -124,6 +124,10 @@ pub struct AssignedManifests {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub objects: Vec<Manifest>,
+    /// Whether the objects come from an artifact and are therefore not listed in objects. The agent fetches them from the
+    /// hub and stores them in its namespace. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bundled: bool,
     /// Individual fields to set on an existing object, instead of applying objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fields: Option<AssignedFields>,
@@ -151,6 +155,6 @@ impl AssignedManifests {
         let text =
             if selected.is_empty() { String::new() } else { serde_json::to_string(&selected).unwrap_or_default() };
         let hash = short_sha256(&format!("{}\n{text}", manifests.hash));
-        Self { hash, overrides: override_indexes, ..Self::default() }
+        Self { hash, overrides: override_indexes, bundled: manifests.artifact.is_some(), ..Self::default() }
     }
 }

@@ -77,9 +77,9 @@ variables:
     variables.resource == 'rollout.example.com/rolloutassignments' ? ['rollout.example.com/spec-hash', 'rollout.example.com/revision-since']
     : variables.resource == 'apiextensions.k8s.io/customresourcedefinitions' ? ['rollout.example.com/release']
     : variables.resource == 'apps/daemonsets' ? ['deprecated.daemonset.template.generation'] : []
-# The label that marks the snapshot of a deleted rollout.
+# The labels that mark the snapshot of a deleted rollout, and the parts of a large snapshot or payload.
 - name: ownLabels
-  expression: "variables.resource == '/configmaps' ? ['rollout.example.com/retained-since'] : []"
+  expression: "variables.resource == '/configmaps' ? ['rollout.example.com/retained-since', 'rollout.example.com/chunk-of'] : []"
 {{- $ignored := toJson .Values.admission.ignoredMetadataKeys }}
 # Other controllers act on labels and annotations, for example by copying another Secret into the annotated one.
 - name: labelsAndAnnotationsUnchanged
@@ -145,7 +145,7 @@ spec:
   - expression: >-
       !variables.isState || variables.resource == 'rollout.example.com/rolloutassignments'
       || (variables.isCrd && variables.objectName == 'rolloutassignments.rollout.example.com')
-      || (variables.inAgentNamespace && (variables.stateId.startsWith('/configmaps/cluster-agent-manifests-') || variables.stateId in
+      || (variables.inAgentNamespace && (variables.stateId.matches('^/configmaps/cluster-agent-(manifests|bundle|chunk)-') || variables.stateId in
       ['/configmaps/cluster-agent-fences', '/secrets/cluster-agent-tls', 'coordination.k8s.io/leases/cluster-agent']))
     reason: Forbidden
     messageExpression: "'the agent may not write ' + request.resource.resource + ' ' + variables.objectName + ', which is not one of its own objects'"

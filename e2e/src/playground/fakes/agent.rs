@@ -1,5 +1,6 @@
 //! The agent protocol of a fake. Requests, intervals and retries match those of `cluster-agent/src/hub`.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use crds::{
-    AGENT_API_LEVEL, AgentInfo, AssignmentEvent, BINDING_HEADER, BindRequest, Binding, Heartbeat, Heartbeats,
-    RegisterRequest, Reports, short_sha256,
+    AGENT_API_LEVEL, AgentInfo, AssignmentEvent, BINDING_HEADER, BindRequest, Binding, BundleRequest, Heartbeat,
+    Heartbeats, Manifest, ManifestBundle, RegisterRequest, Reports, RolloutAssignmentSpec, short_sha256,
 };
 use parking_lot::Mutex;
 use reqwest::{Body, Client, RequestBuilder, Response};
@@ -42,6 +43,8 @@ pub(super) struct FakeAgent {
     /// Index of the replica that is tried first, modulo their number.
     replica: AtomicUsize,
     binding: Mutex<String>,
+    /// The latest bundle of each rollout, reduced to its first object.
+    bundles: Mutex<BTreeMap<String, (BundleRequest, Option<Manifest>)>>,
     /// Feeds the request body of the open stream.
     heartbeats: Mutex<Option<mpsc::WeakSender<()>>>,
     acknowledged: Notify,
@@ -71,6 +74,7 @@ impl FakeAgent {
             urls,
             replica: AtomicUsize::new(replica),
             binding: Mutex::default(),
+            bundles: Mutex::default(),
             heartbeats: Mutex::default(),
             acknowledged: Notify::new(),
             is_confirmed: AtomicBool::new(false),
@@ -148,7 +152,8 @@ impl FakeAgent {
             let Some(end) = buffer.iter().rposition(|byte| *byte == b'\n') else { continue };
             for line in str::from_utf8(&buffer[..end])?.lines().filter(|line| !line.is_empty()) {
                 match serde_json::from_str(line)? {
-                    AssignmentEvent::Assign(assignment) => {
+                    AssignmentEvent::Assign(mut assignment) => {
+                        self.add_bundled_object(&mut assignment.spec).await?;
                         let behavior = Behavior::of(&self.behaviors.borrow(), &self.member);
                         self.cluster.lock().accept(assignment.spec, behavior);
                         self.changed.notify_one();
@@ -173,6 +178,18 @@ impl FakeAgent {
             }
             buffer.drain(..=end);
         }
+        Ok(())
+    }
+
+    /// Adds the first object of an assignment's bundle, which gives the version. Each bundle is fetched once.
+    async fn add_bundled_object(&self, spec: &mut RolloutAssignmentSpec) -> Result<()> {
+        let (Some(request), Some(manifests)) = (BundleRequest::of(spec), &mut spec.manifests) else { return Ok(()) };
+        if self.bundles.lock().get(&request.rollout).is_none_or(|(fetched, _)| *fetched != request) {
+            let bundle = ManifestBundle::from_bytes(&self.post("/v1/bundles", &request).await?.bytes().await?)?;
+            let first = bundle.manifests().next().transpose()?;
+            self.bundles.lock().insert(request.rollout.clone(), (request.clone(), first));
+        }
+        manifests.objects.extend(self.bundles.lock()[&request.rollout].1.clone());
         Ok(())
     }
 

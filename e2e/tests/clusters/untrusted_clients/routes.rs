@@ -61,6 +61,11 @@ fn agent_routes() -> Vec<Route<4>> {
         post("/v1/problems", json!({"member": member()}), [204, 403, 403, 403]),
         post("/v1/bind", json!({"member": member(), "clusterID": "not a UID"}), [422, 403, 403, 403]),
         post("/v1/reports", Reports { reports: vec![report] }, [204, 403, 403, 403]),
+        post(
+            "/v1/bundles",
+            json!({"member": member(), "rollout": "made-up", "revision": "a", "overrides": []}),
+            [503, 403, 403, 403],
+        ),
         post("/v1/uploads", Upload { member: member(), ..Upload::default() }, [204, 403, 403, 403]),
         post(
             "/v1/samples",

@@ -17,6 +17,8 @@ pub(crate) enum WriteKind {
     Report,
     /// The error that blocks the member changed.
     Problem,
+    /// The member fetched a bundle. This writes nothing, but sends up to 4 MiB.
+    Bundle,
 }
 
 impl WriteKind {
@@ -30,6 +32,8 @@ impl WriteKind {
             Self::Sighting => (Duration::from_secs(5), 12),
             // Allows a burst of reports from a thousand rollouts, as happens after store loss.
             Self::Report => (Duration::from_millis(50), 4_000),
+            // Allows a new member to fetch the bundles of all its rollouts.
+            Self::Bundle => (Duration::from_secs(1), 200),
         }
     }
 }

@@ -30,7 +30,7 @@ const MAX_MESSAGE_CHARS: usize = 1024;
 /// Maximum length of a cause message in characters.
 const MAX_CAUSE_CHARS: usize = 512;
 /// Maximum number of completed jobs, and the maximum length of each job's hash in bytes.
-const MAX_JOBS: (usize, usize) = (100, 32);
+const MAX_JOBS: (usize, usize) = (crds::ManifestBundle::MAX_OBJECTS, 32);
 /// Maximum length of a UID or hash.
 pub(crate) const MAX_HASH_BYTES: usize = 64;
 /// Maximum number of containers in a workload.

@@ -144,7 +144,7 @@ fn rule_45_report_fields_are_limited_to_their_schema_maximum() {
         ("status.rollbackRejection", 1024, characters),
         ("status.cause.message", 512, characters),
         ("status.appliedHash", 64, bytes),
-        ("status.completedJobs", 100, |count| vec!["7a"; count].into()),
+        ("status.completedJobs", 1_000, |count| vec!["7a"; count].into()),
         ("status.completedJobs", 32, |count| vec!["x".repeat(count)].into()),
         ("status.workload.uid", 64, bytes),
         ("status.workload.snapshot", 64, bytes),

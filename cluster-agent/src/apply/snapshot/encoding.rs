@@ -1,0 +1,59 @@
+//! The compressed form of a large [`ManifestState`]: gzip-compressed JSON lines. The first line is the state without the
+//! objects of its snapshot, and each further line is one of those objects. No I/O.
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+
+use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
+
+use super::ManifestState;
+use crate::cluster::chunks;
+use crate::cluster::limits::{self, MIB};
+
+/// The maximum length of all lines. Field sets can make a snapshot three times as long as its 8 MiB of objects, and the
+/// objects of superseded revisions add to that.
+const MAX_JSON_BYTES: usize = 40 * MIB;
+
+/// Compresses a state. Returns `None` if it is too large to be stored and read back.
+pub(super) fn compress(state: &ManifestState) -> Option<Vec<u8>> {
+    let mut state = state.clone();
+    let objects = state.snapshot.as_mut().map(|snapshot| std::mem::take(&mut snapshot.objects)).unwrap_or_default();
+    let (mut encoder, mut remaining) = (GzEncoder::new(Vec::new(), Compression::fast()), MAX_JSON_BYTES);
+    for line in [serde_json::to_string(&state)].into_iter().chain(objects.iter().map(serde_json::to_string)) {
+        let line = line.ok().filter(|line| limits::can_parse(line))?;
+        remaining = remaining.checked_sub(line.len() + 1)?;
+        writeln!(encoder, "{line}").ok()?;
+    }
+    encoder.finish().ok().filter(|bytes| bytes.len() <= chunks::MAX_BYTES)
+}
+
+/// Reverses [`compress`].
+pub(super) fn decompress(bytes: &[u8]) -> io::Result<ManifestState> {
+    let mut lines = BufReader::new(GzDecoder::new(bytes).take(MAX_JSON_BYTES as u64)).lines();
+    let mut state: ManifestState = limits::parse_embedded(&lines.next().transpose()?.unwrap_or_default())?;
+    if let Some(snapshot) = &mut state.snapshot {
+        // A reconcile rejects a state with more objects.
+        for line in lines.take(super::MAX_REFERENCES + 1) {
+            snapshot.objects.push(limits::parse_embedded(&line?)?);
+        }
+    }
+    Ok(state)
+}
+
+/// Returns the length of a state as JSON, without building the text.
+pub(super) fn json_len(state: &ManifestState) -> usize {
+    struct Counter(usize);
+
+    impl io::Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut counter = Counter(0);
+    serde_json::to_writer(&mut counter, state).map_or(usize::MAX, |()| counter.0)
+}

@@ -1,0 +1,125 @@
+//! Fetches the manifests of artifact payloads from the hub, and keeps them in the member (ADR 66).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crds::{BundleError, BundleRequest, ManifestBundle};
+
+use super::slots::{Lane, Slots};
+use crate::apply::errors::Error;
+use crate::cluster::assignment::BundledObjects;
+use crate::cluster::assignment_cache::{AssignmentCache, object_id};
+use crate::cluster::chunks::{ChunkStore, Head};
+use crate::cluster::{self, limits};
+use crate::common::logging::with_causes;
+use crate::common::packed::Packed;
+use crate::hub::HubClient;
+
+/// The key of the [`BundleRequest::content_id`] in the head.
+const CONTENT_KEY: &str = "content";
+/// The key of the length of all objects as JSON.
+const JSON_BYTES_KEY: &str = "jsonBytes";
+/// The key of the space-separated [`object_id`] of each object.
+const OBJECTS_KEY: &str = "objects";
+/// The length of JSON, and the number of objects, up to which a bundle costs no more than inline manifests.
+const MAX_SMALL: (usize, usize) = (192 * 1024, 100);
+
+/// Stores the latest bundle of each rollout.
+pub struct BundleStore {
+    /// The `ConfigMap`s of the agent.
+    pub chunks: ChunkStore,
+    /// The client for the hub's controller replicas.
+    pub hub: Arc<HubClient>,
+    /// The local assignments, which learn from this store which objects they include.
+    pub cache: Arc<AssignmentCache>,
+}
+
+impl BundleStore {
+    /// Returns the head of the requested bundle, after fetching and storing the bundle if necessary.
+    pub async fn ensure(&self, request: &BundleRequest, slots: &Slots) -> Result<Head, Error> {
+        let mut head = self.read_head(&request.rollout).await?;
+        if !is_requested(&head, request) {
+            slots.acquire(Lane::Download).await.run(self.download(request, &mut head)).await?;
+        }
+        self.cache.index_bundle(request, object_ids(&head));
+        Ok(head)
+    }
+
+    async fn download(&self, request: &BundleRequest, head: &mut Head) -> Result<(), Error> {
+        let bytes = self.hub.fetch_bundle(request).await.map_err(|error| match error {
+            crate::hub::Error::Status { reason, .. } => Error::Bundle(reason),
+            error => unavailable(error),
+        })?;
+        let bundle = ManifestBundle::from_bytes(&bytes).map_err(unavailable)?;
+        drop(bytes);
+        let objects = unpack(&bundle).map_err(unavailable)?;
+        let ids: Vec<String> = objects.iter().map(|(object, _)| object_id(object).to_string()).collect();
+        let json_bytes: usize = objects.iter().map(|(_, manifest)| manifest.json_len()).sum();
+        drop(objects);
+        let data = [
+            (CONTENT_KEY, request.content_id()),
+            (JSON_BYTES_KEY, json_bytes.to_string()),
+            (OBJECTS_KEY, ids.join(" ")),
+        ];
+        let data = data.map(|(key, value)| (key.to_owned(), value)).into();
+        self.chunks.write(head, data, bundle.as_bytes()).await.map_err(unavailable)?;
+        tracing::info!(rollout = request.rollout, objects = ids.len(), json_bytes, "fetched manifests from the hub");
+        Ok(())
+    }
+
+    /// Reads the objects of a stored bundle. A damaged bundle is deleted, so that the next reconcile fetches it again.
+    pub async fn load(&self, head: &Head) -> Result<BundledObjects, Error> {
+        let operation = "load the stored manifests";
+        let bytes = self.chunks.read_chunks(head).await?;
+        let Some(objects) = bytes.and_then(|bytes| unpack(&ManifestBundle::from_bytes(&bytes).ok()?).ok()) else {
+            self.chunks.delete(head).await?;
+            return Err(Error::BundleDamaged);
+        };
+        let json_bytes = objects.iter().map(|(_, manifest)| manifest.json_len()).sum();
+        limits::hold_bytes(operation, json_bytes).map_err(|source| cluster::Error::TooLarge { operation, source })?;
+        Ok(objects)
+    }
+
+    /// Tells the cache which objects the stored bundles include, so that no rollout prunes an object of another one that
+    /// this process has not reconciled yet.
+    pub async fn index_all(&self) -> Result<(), cluster::Error> {
+        for request in self.cache.unindexed_bundles() {
+            let head = limits::hold_responses(self.read_head(&request.rollout)).await?;
+            let ids = if is_requested(&head, &request) { object_ids(&head) } else { BTreeSet::new() };
+            self.cache.index_bundle(&request, ids);
+        }
+        Ok(())
+    }
+
+    /// Deletes the bundle of a rollout, if there is one.
+    pub async fn delete(&self, rollout: &str) -> Result<(), cluster::Error> {
+        self.chunks.delete(&self.read_head(rollout).await?).await
+    }
+
+    async fn read_head(&self, rollout: &str) -> Result<Head, cluster::Error> {
+        self.chunks.read_head(format!("cluster-agent-bundle-{rollout}")).await
+    }
+}
+
+/// Returns true if a stored bundle exceeds the limits of inline manifests.
+pub fn is_large(head: &Head) -> bool {
+    let json_bytes = head.get(JSON_BYTES_KEY).and_then(|bytes| bytes.parse::<usize>().ok());
+    json_bytes.is_none_or(|bytes| bytes > MAX_SMALL.0) || object_ids(head).len() > MAX_SMALL.1
+}
+
+fn is_requested(head: &Head, request: &BundleRequest) -> bool {
+    head.get(CONTENT_KEY) == Some(&request.content_id())
+}
+
+fn object_ids(head: &Head) -> BTreeSet<u64> {
+    let ids = head.get(OBJECTS_KEY).unwrap_or_default().split(' ');
+    ids.take(ManifestBundle::MAX_OBJECTS).filter_map(|id| id.parse().ok()).collect()
+}
+
+fn unpack(bundle: &ManifestBundle) -> Result<BundledObjects, BundleError> {
+    bundle.manifests().map(|manifest| manifest.map(|manifest| (manifest.object(), Packed::new(manifest.0)))).collect()
+}
+
+fn unavailable(error: impl std::error::Error + 'static) -> Error {
+    Error::Bundle(with_causes(&error))
+}
