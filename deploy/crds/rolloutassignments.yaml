@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c5f951bc
+    rollout.example.com/release: 0.1.0+6866b587
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -173,6 +173,11 @@ spec:
                 description: The manifests or fields to apply. Mutually exclusive with workload.
                 nullable: true
                 properties:
+                  bundled:
+                    description: |-
+                      Whether the objects come from an artifact and are therefore not listed in objects. The agent fetches them from the
+                      hub and stores them in its namespace. Defaults to false.
+                    type: boolean
                   fields:
                     description: Individual fields to set on an existing object, instead of applying objects.
                     nullable: true
@@ -527,11 +532,11 @@ spec:
               completedJobs:
                 description: |-
                   The Jobs that have completed, as hashes of name and manifest (32 hexadecimal digits), oldest first. A completed
-                  Job that is later deleted is not recreated. At most 100.
+                  Job that is later deleted is not recreated. At most 1000.
                 items:
                   maxLength: 32
                   type: string
-                maxItems: 100
+                maxItems: 1000
                 type: array
               deadline:
                 description: The state of the deadline. Unset if the agent takes no action of its own when the deadline expires.

@@ -494,7 +494,7 @@ spec:
   - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in [])'
     message: the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced
     reason: Forbidden
-  - expression: '!variables.isState || variables.resource == ''rollout.example.com/rolloutassignments'' || (variables.isCrd && variables.objectName == ''rolloutassignments.rollout.example.com'') || (variables.inAgentNamespace && (variables.stateId.startsWith(''/configmaps/cluster-agent-manifests-'') || variables.stateId in [''/configmaps/cluster-agent-fences'', ''/secrets/cluster-agent-tls'', ''coordination.k8s.io/leases/cluster-agent'']))'
+  - expression: '!variables.isState || variables.resource == ''rollout.example.com/rolloutassignments'' || (variables.isCrd && variables.objectName == ''rolloutassignments.rollout.example.com'') || (variables.inAgentNamespace && (variables.stateId.matches(''^/configmaps/cluster-agent-(manifests|bundle|chunk)-'') || variables.stateId in [''/configmaps/cluster-agent-fences'', ''/secrets/cluster-agent-tls'', ''coordination.k8s.io/leases/cluster-agent'']))'
     messageExpression: '''the agent may not write '' + request.resource.resource + '' '' + variables.objectName + '', which is not one of its own objects'''
     reason: Forbidden
   - expression: variables.resource != '/secrets' || object == null || dyn(object).type in ['Opaque', 'kubernetes.io/tls']
@@ -536,7 +536,7 @@ spec:
     name: newAnnotations
   - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
-  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since''] : []'
+  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
   - expression: variables.oldLabels.all(key, key in (variables.ownLabels + []) || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in (variables.ownLabels + []) || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
     name: labelsAndAnnotationsUnchanged
@@ -628,7 +628,7 @@ spec:
     name: newAnnotations
   - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
-  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since''] : []'
+  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
   - expression: variables.oldLabels.all(key, key in (variables.ownLabels + []) || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in (variables.ownLabels + []) || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
     name: labelsAndAnnotationsUnchanged
