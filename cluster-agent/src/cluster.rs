@@ -18,6 +18,7 @@ pub mod objects;
 pub mod permissions;
 pub(crate) mod pods;
 pub(crate) mod scale;
+pub mod secrets;
 pub mod watch_scopes;
 pub mod workload;
 

@@ -14,6 +14,7 @@
 mod api;
 mod common;
 mod crd;
+pub mod permissions;
 mod protocol;
 mod v1alpha1;
 pub mod yaml;

@@ -834,6 +834,46 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: global-controller-payload-secrets
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: oldObject == null || object.metadata.generation != oldObject.metadata.generation
+    name: spec-changed
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - rollout.example.com
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - clusterscoperollouts
+      scope: '*'
+  validations:
+  - expression: size(variables.withData) == 0
+    messageExpression: '''spec.manifests: Secret '' + string(variables.withData[0].?metadata.?name.orValue('''')) + '' must not have data, because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)'''
+  - expression: size(variables.withOtherType) == 0
+    messageExpression: '''spec.manifests: Secret '' + string(variables.withOtherType[0].?metadata.?name.orValue('''')) + '' must have type Opaque or kubernetes.io/tls, and no ServiceAccount annotations'''
+  - expression: '!has(object.spec.overrides) || object.spec.overrides.all(entry, !has(entry.jsonPatch) || !(entry.target.kind == ''Secret'' && entry.target.?apiVersion.orValue('''') in ['''', ''v1'']) || entry.jsonPatch.all(operation, operation.path.startsWith(''/metadata/'')))'
+    message: 'spec.overrides: a patch may change only the metadata of a Secret, because anyone who can read rollouts could read it; use External Secrets, or roll out a Flux HelmRelease (see docs/guides/secrets.md)'
+  variables:
+  - expression: '(has(object.spec.manifests) ? object.spec.manifests : []).map(item, item.kind == ''Secret'' && item.apiVersion == ''v1'', dyn(item))'
+    name: secrets
+  - expression: variables.secrets.filter(secret, ['data', 'stringData'].exists(field, field in secret && secret[field] != null && secret[field].exists(key, secret[field][key] != null && secret[field][key] != '')))
+    name: withData
+  - expression: variables.secrets.filter(secret, (has(secret.type) && secret.type != null && !(secret.type in ['', 'Opaque', 'kubernetes.io/tls'])) || secret.?metadata.?annotations.orValue({}).exists(key, key.startsWith('kubernetes.io/service-account.')))
+    name: withOtherType
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-deploy
 spec:
   failurePolicy: Fail
@@ -1404,6 +1444,19 @@ metadata:
   name: global-controller-objects
 spec:
   policyName: global-controller-objects
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-payload-secrets
+spec:
+  policyName: global-controller-payload-secrets
   validationActions:
   - Deny
 ---

@@ -312,7 +312,7 @@ spec:
         - --identity=$(POD_NAME)
         - --log-format=json
         - --controller-namespace=rollout-system
-        - --manifests={"cluster":{"rules":[]},"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false}
+        - --manifests={"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false}
         env:
         - name: POD_NAME
           valueFrom:
@@ -405,6 +405,8 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    rollout.example.com/values: '{"manifests":{"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false},"workloads":{"namespaces":[]}}'
   labels:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout
@@ -500,6 +502,9 @@ spec:
   - expression: variables.resource != '/secrets' || object == null || dyn(object).type in ['Opaque', 'kubernetes.io/tls']
     message: the agent may only write Secrets of type Opaque or kubernetes.io/tls
     reason: Forbidden
+  - expression: variables.resource != '/secrets' || variables.isState || (request.operation == 'CREATE' && (!has(dyn(object).data) || dyn(object).data.all(key, dyn(object).data[key] == null || size(dyn(object).data[key]) == 0)) && !variables.newAnnotations.exists(key, key.startsWith('kubernetes.io/service-account.')))
+    message: the agent may only create empty Secrets, without ServiceAccount annotations
+    reason: Forbidden
   - expression: '!(variables.isCrd && variables.isState) || (object != null && (!has(dyn(object).spec.conversion) || dyn(object).spec.conversion.strategy == ''None'') && [dyn(object).spec.names].all(names, names.kind == ''RolloutAssignment'' && names.listKind == ''RolloutAssignmentList'' && names.singular == ''rolloutassignment'' && (!has(names.shortNames) || names.shortNames.all(name, name == ''roas'')) && (!has(names.categories) || names.categories.all(name, name == ''rollouts''))))'
     message: the agent may not delete its CRD, change the CRD's names, or add a conversion webhook
     reason: Forbidden
@@ -546,7 +551,7 @@ spec:
     name: isImageRollout
   - expression: variables.resource == 'apiextensions.k8s.io/customresourcedefinitions'
     name: isCrd
-  - expression: variables.resource == '/secrets' || request.resource.group == 'rollout.example.com' || (variables.inAgentNamespace && variables.resource in ['/configmaps', 'coordination.k8s.io/leases']) || (variables.isCrd && (!variables.manifestsEnabled || variables.objectName.endsWith('.rollout.example.com')))
+  - expression: (variables.resource == '/secrets' && !variables.manifestsEnabled) || request.resource.group == 'rollout.example.com' || (variables.inAgentNamespace && variables.resource in ['/configmaps', 'coordination.k8s.io/leases']) || (variables.isCrd && (!variables.manifestsEnabled || variables.objectName.endsWith('.rollout.example.com')))
     name: isState
   - expression: variables.resource + '/' + variables.objectName
     name: stateId

@@ -201,6 +201,21 @@ Examples:
   # Leave a second name for the same cluster out of all rollouts
   kubectl clusterrollout rebind shop-node-1 --ignore")]
     Rebind(RebindArguments),
+    /// Print the member chart values that an agent needs to apply the payloads of rollouts
+    ///
+    /// Warns if the values amount to cluster-admin. Pulls artifacts with the credentials in your Docker configuration.
+    /// Does not contact the hub.
+    #[command(after_help = "Examples:
+  # Extend the permissions of an agent that enroll installed
+  kubectl clusterrollout permissions -f rollout.yaml --member-context prod-eu --apply
+
+  # Extend the permissions of an agent that Helm installed
+  kubectl clusterrollout permissions -f rollout.yaml --member-context prod-eu |
+    helm upgrade rollout-member CHART --kube-context prod-eu -n rollout-system --reuse-values -f -
+
+  # Print the values for all rollouts on the hub
+  kubectl get csro -o yaml | kubectl clusterrollout permissions -f -")]
+    Permissions(PermissionsArguments),
     /// Add a cluster to the fleet, or re-enroll it.
     ///
     /// Creates the MemberCluster on the hub and installs the agent in the cluster, with a single-use token that the
@@ -446,6 +461,36 @@ impl Verb {
             Self::Resume => "resume",
         }
     }
+}
+
+/// Arguments of `permissions`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("member").multiple(true).args(["member_context", "member_kubeconfig"]))]
+pub(crate) struct PermissionsArguments {
+    /// File that contains rollouts, or - for stdin. Can be repeated
+    #[arg(short, long, value_name = "FILE", required = true)]
+    pub filename: Vec<String>,
+    /// File with existing chart values, which the output includes
+    #[arg(long, value_name = "FILE", conflicts_with = "member")]
+    pub values: Option<String>,
+    /// Kubeconfig context of a member cluster, whose current permissions the output includes
+    #[arg(long, value_name = "CONTEXT")]
+    pub member_context: Option<String>,
+    /// Path to the member cluster's kubeconfig file, if different from the hub's
+    #[arg(long, value_name = "FILE")]
+    pub member_kubeconfig: Option<PathBuf>,
+    /// Grant the permissions instead of printing them. Only for a cluster that enroll set up
+    #[arg(long, requires = "member", conflicts_with_all = ["values", "agentless"])]
+    pub apply: bool,
+    /// Print values for the remote agents in the hub chart
+    #[arg(long, conflicts_with = "member")]
+    pub agentless: bool,
+    /// Pull artifacts over HTTP instead of HTTPS
+    #[arg(long)]
+    pub plain_http: bool,
+    /// PEM file with additional CA certificates for the registry
+    #[arg(long, value_name = "FILE", conflicts_with = "plain_http")]
+    pub ca_file: Option<PathBuf>,
 }
 
 /// Arguments of `enroll`.

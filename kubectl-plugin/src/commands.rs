@@ -8,6 +8,7 @@ pub(crate) mod enroll;
 pub(crate) mod explain;
 pub(crate) mod get;
 pub(crate) mod history;
+pub(crate) mod permissions;
 pub(crate) mod plan;
 pub(crate) mod rebind;
 pub(crate) mod runs;

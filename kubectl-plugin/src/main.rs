@@ -48,6 +48,9 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         Command::Complete { words } => return complete::print_candidates(words).map(|()| ExitCode::SUCCESS),
+        Command::Permissions(options) => {
+            return commands::permissions::run(&arguments.connection, &options).await.map(|()| ExitCode::SUCCESS);
+        }
         _ => {}
     }
     let hub = hub::connect(&arguments.connection).await?;
@@ -104,7 +107,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Resume { name, reason: Some(reason), wait } => {
             return action::run(&hub, &name, ActionRequest::Resume, &reason, wait).await;
         }
-        Command::Completion | Command::Complete { .. } => {}
+        Command::Completion | Command::Complete { .. } | Command::Permissions(_) => {}
         Command::Resume { name, reason: None, wait: _ } => println!("{}", pause::resume(&hub, &name).await?),
     }
     Ok(ExitCode::SUCCESS)

@@ -144,7 +144,7 @@ impl DesiredObject {
                 && entry.manifest_hash.as_ref() == Some(&self.manifest_hash)
                 && entry.fields_hash == Some(self.fields_hash(live, manager))
         };
-        fields_match || entry.is_some_and(matches_last_apply)
+        self.object.is_secret() || fields_match || entry.is_some_and(matches_last_apply)
     }
 
     /// Hashes the live values of the fields that the rollout set or restored, for drift detection.

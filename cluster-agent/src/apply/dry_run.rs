@@ -100,7 +100,7 @@ impl Applier {
             return Ok(DryRunResult { predicted, ..DryRunResult::default() });
         }
         if !ctx.assignment.sets_only_cron_job_images(object)
-            && !self.permissions.may_create(&self.client, (object, &kind)).await?
+            && !self.permissions.may_create(&self.client, object, &kind.resource.plural).await?
         {
             return Ok(DryRunResult {
                 rejected: Some(rejections::not_enabled_message(object)),

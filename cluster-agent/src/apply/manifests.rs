@@ -4,7 +4,9 @@
 
 mod hooks;
 mod inherit;
+mod permissions;
 mod read;
+mod secrets;
 mod unreadable;
 mod write;
 
@@ -41,12 +43,16 @@ impl Applier {
         assignment: &Assignment,
         rollout_objects: RolloutObjects,
     ) -> Result<SyncResult, Error> {
+        if let Some(rejection) = self.find_missing_permissions(assignment, &rollout_objects.stored.state).await? {
+            return Ok(self.reject(assignment, None, &rejection));
+        }
         // An observation may still be overtaken by changes, so only a later assignment makes the inheritance final.
         let must_save = rollout_objects.is_inherited && assignment.spec.intent != Intent::Observe;
         let mut ctx = match self.build_context(assignment, rollout_objects) {
             Ok(ctx) => ctx,
             Err(rejection) => return Ok(self.reject(assignment, None, &rejection)),
         };
+        self.find_existing_secrets(&mut ctx).await;
         if let Some(error) = ctx.take_blocking_error() {
             return Err(error);
         }

@@ -3,27 +3,22 @@
 //! The policy does not rely on RBAC. The agent's service account has permissions that rollouts must not use, and the
 //! kubeconfig of an agentless member often belongs to an administrator.
 
-mod rbac;
-mod rules;
-
 use std::collections::BTreeSet;
 
+use crds::permissions::{ManifestRules, POD_SECURITY_LABEL_PREFIX, SYSTEM_NAMESPACE, rbac};
 use crds::{
     AssignedWorkload, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, ObjectRef, REMOTE_AGENT_NAMESPACE, ROLLOUT_LABEL,
 };
 use serde_json::Value;
 
-pub use self::rules::ManifestRules;
 use super::desired::normalize::duplicate_keys;
 use super::desired::{DesiredObject, DesiredObjects};
 use crate::cluster::objects::validate_reference;
 
-/// The namespace of the cluster's critical components.
-const SYSTEM_NAMESPACE: &str = "kube-system";
 /// The hub's namespaces that have fixed names. Any member can be the hub, so they are reserved on all members.
 const FIXED_HUB_NAMESPACES: [&str; 3] = [REMOTE_AGENT_NAMESPACE, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE];
-/// Prefix of the Pod Security admission labels on a namespace.
-const POD_SECURITY_LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
+/// The end of a message about a missing permission.
+const COMMAND_HINT: &str = "for the values, run kubectl clusterrollout permissions -f FILE";
 
 /// The Helm chart whose values configure a policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,7 +93,7 @@ impl Policy {
 
     /// Checks that rollouts may read and change this object. `resource` is the plural name of its kind.
     pub fn check_resource(&self, object: &ObjectRef, resource: &str) -> Option<String> {
-        if self.allows_resource(&object.namespace, object.group(), resource) {
+        if self.manifests.allows(&object.namespace, object.group(), resource) {
             return None;
         }
         let group = if object.group().is_empty() { "the core API group" } else { object.group() };
@@ -106,7 +101,9 @@ impl Policy {
             "" => self.manifests_value("cluster.rules"),
             namespace => self.manifests_value(&format!("namespaced for namespace '{namespace}'")),
         };
-        Some(format!("{object}: rollouts may not manage this kind here; add {resource} of {group} to {value}"))
+        Some(format!(
+            "{object}: rollouts may not manage this kind here; add {resource} of {group} to {value}; {COMMAND_HINT}"
+        ))
     }
 
     /// Returns true if the object's content can grant privileges, so that [`Self::check_change`] must see each write.
@@ -136,12 +133,14 @@ impl Policy {
             })?;
             let value = self.manifests_value("podSecurityLabels");
             return Some(format!(
-                "{object}: rollouts may not set or remove the Pod Security label {label}; enable {value} to allow it"
+                "{object}: rollouts may not set or remove the Pod Security label {label}; enable {value} to allow it; {COMMAND_HINT}"
             ));
         }
-        let is_allowed = |group: &str, resource: &str| self.allows_resource(&object.namespace, group, resource);
-        let escalation = rbac::find_escalation(object, next, role, is_allowed)?;
-        Some(format!("{object}: {escalation}; enable {} to allow it", self.manifests_value("rbacEscalation")))
+        let escalation = rbac::find_escalation(object, next, role, &self.manifests)?;
+        Some(format!(
+            "{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}",
+            self.manifests_value("rbacEscalation")
+        ))
     }
 
     /// Checks that [`Self::check_change`] would let a rollback restore `live`, the current content of an object. `role`
@@ -150,8 +149,7 @@ impl Policy {
         if object.group() != rbac::GROUP || self.manifests.rbac_escalation {
             return None;
         }
-        let is_allowed = |group: &str, resource: &str| self.allows_resource(&object.namespace, group, resource);
-        let escalation = rbac::find_escalation(object, live, role, is_allowed)?;
+        let escalation = rbac::find_escalation(object, live, role, &self.manifests)?;
         Some(format!(
             "{object}: a rollback could not restore the existing object, because {escalation}; change the object by hand first, or enable {}",
             self.manifests_value("rbacEscalation")
@@ -168,10 +166,14 @@ impl Policy {
         self.chart_value("stuckPods.delete", "deleteStuckPods")
     }
 
-    /// Returns true if a rule names the resource. Rules for all namespaces do not extend to `kube-system`.
-    fn allows_resource(&self, namespace: &str, group: &str, resource: &str) -> bool {
-        self.manifests.allows_in_namespace(namespace, group, resource)
-            || (namespace != SYSTEM_NAMESPACE && self.manifests.allows_in_cluster(group, resource))
+    /// Formats the message that lists all permissions that the policy or the member's RBAC lacks.
+    pub fn describe_missing(&self, missing: &ManifestRules) -> String {
+        match self.chart {
+            Chart::Member => format!("the agent lacks permissions: {missing}; {COMMAND_HINT}"),
+            Chart::Hub => format!(
+                "remoteAgents.manifests or the kubeconfig's user lacks permissions: {missing}; {COMMAND_HINT} --agentless"
+            ),
+        }
     }
 
     /// Rejects the hub's namespaces, which hold the CA keys and the members' credentials. No value opens them.
@@ -225,6 +227,13 @@ pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Option<Str
                 "{}: the label {ROLLOUT_LABEL} is reserved for the agent; remove it from the manifest",
                 target.object
             ));
+        }
+        if target.object.is_secret() && target.fields.is_some() {
+            return Some(format!("{}: rollouts may not set the fields of a Secret", target.object));
+        }
+        if target.object.is_secret() {
+            let error = crds::Manifest(target.manifest.clone()).check_secret().err()?;
+            return Some(format!("{}: {error}", target.object));
         }
         // A rollback restores the previous fields unchecked.
         if target.fields.is_some() {

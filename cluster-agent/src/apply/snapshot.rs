@@ -118,7 +118,8 @@ pub struct InventoryEntry {
 impl SavedObject {
     /// Captures the fields in `set` from a live object.
     pub fn capture(object: &ObjectRef, live: Option<&Value>, set: FieldSet, ready: bool) -> Self {
-        let fields = live.map(|live| set.project(live));
+        // A Secret is saved as missing, so that a rollback does not restore it. Pruning never finds it either.
+        let fields = live.filter(|_| !object.is_secret()).map(|live| set.project(live));
         let (uid, ready) = (live.map(uid), ready && live.is_some());
         Self { object: object.clone(), uid, set, fields, replicas: None, ready }
     }

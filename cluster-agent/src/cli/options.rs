@@ -13,7 +13,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use self::inventory::InventoryOptions;
 use self::remote::RemoteAgentOptions;
-use crate::apply::policy::{Chart, ManifestRules, Policy};
+use crate::apply::policy::{Chart, Policy};
 use crate::common::logging::LogFormat;
 use crate::controller::CommonSettings;
 use crate::hub::prometheus_query::MemberPrometheus;
@@ -223,7 +223,7 @@ impl CommonOptions {
             problems.push(format!("--identity must be 1 to {MAX_IDENTITY_BYTES} characters long"));
         }
         problems.extend(check_dns_label("--controller-namespace", &controller_namespace));
-        let manifests = ManifestRules::parse(&self.manifests)
+        let manifests = crds::permissions::ManifestRules::parse(&self.manifests)
             .map_err(|problem| problems.push(format!("--manifests is invalid: {problem}")))
             .unwrap_or_default();
         let policy = Policy {

@@ -34,13 +34,17 @@ fn to_json(object: &DynamicObject) -> Value {
     serde_json::to_value(object).unwrap_or_default()
 }
 
-/// Reads an object with a quorum read. Returns `None` if it does not exist.
+/// Reads an object with a quorum read. Returns `None` if it does not exist, and for a Secret, which is never read.
 pub async fn read(client: &Client, object: &ObjectRef, kind: &Kind) -> Result<Option<Value>, Error> {
+    if object.is_secret() {
+        return Ok(None);
+    }
     let found = call("read an object", api(client, object, kind).get_opt(&object.name)).await?;
     Ok(found.as_ref().map(to_json))
 }
 
-/// Applies a [`body`] as this field manager and returns the resulting object.
+/// Applies a [`body`] as this field manager and returns the resulting object. A Secret is only created if it is
+/// absent, and the result has only its name.
 pub async fn apply(
     client: &Client,
     (object, kind): (&ObjectRef, &Kind),
@@ -48,6 +52,9 @@ pub async fn apply(
     manager: &str,
     ApplyOptions { force, dry_run }: ApplyOptions,
 ) -> Result<Value, Error> {
+    if object.is_secret() {
+        return create(client, (object, kind), body, manager, dry_run).await;
+    }
     // Like kubectl, treat unknown fields as errors instead of dropping them.
     let field_validation = Some(ValidationDirective::Strict);
     let parameters = PatchParams { force, dry_run, field_validation, ..PatchParams::apply(manager) };
@@ -57,7 +64,8 @@ pub async fn apply(
     Ok(to_json(&applied))
 }
 
-/// Creates an object from a [`body`] and returns the result. Unlike [`apply`], fails if the object exists.
+/// Creates an object from a [`body`] and returns the result. Unlike [`apply`], fails if the object exists,
+/// unless it is a Secret.
 pub async fn create(
     client: &Client,
     (object, kind): (&ObjectRef, &Kind),
@@ -65,6 +73,9 @@ pub async fn create(
     manager: &str,
     dry_run: bool,
 ) -> Result<Value, Error> {
+    if object.is_secret() {
+        return super::secrets::create(client, body, manager, dry_run).await.map(|_| manifest(object, &json!({})));
+    }
     let parameters = PostParams { dry_run, field_manager: Some(manager.to_owned()) };
     let request = kube::core::Request::new(api(client, object, kind).resource_url());
     let created = async {

@@ -15,7 +15,6 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 
-use super::discovery::Kind;
 use crate::cluster::{Error, call};
 
 /// How long a granted permission is cached. Denials are rechecked on every reconcile, because the permission may have
@@ -29,9 +28,9 @@ const MAX_CACHED: usize = 4_096;
 pub struct PermissionCache(Mutex<HashMap<(String, String, String), Instant>>);
 
 impl PermissionCache {
-    /// Returns true if the agent may create objects of this kind in the object's namespace.
-    pub async fn may_create(&self, client: &Client, (object, kind): (&ObjectRef, &Kind)) -> Result<bool, Error> {
-        let (group, resource) = (kind.resource.group.clone(), kind.resource.plural.clone());
+    /// Returns true if the agent may create objects of this resource in the object's namespace.
+    pub async fn may_create(&self, client: &Client, object: &ObjectRef, resource: &str) -> Result<bool, Error> {
+        let (group, resource) = (object.group().to_owned(), resource.to_owned());
         let key = (group.clone(), resource.clone(), object.namespace.clone());
         if self.0.lock().get(&key).is_some_and(|since| since.elapsed() < CACHE_TTL) {
             return Ok(true);

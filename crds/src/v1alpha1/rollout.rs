@@ -64,7 +64,8 @@ pub struct ClusterScopeRolloutSpec {
     pub workload: Option<Workload>,
     /// The objects to apply to each cluster with server-side apply. Missing objects are created. An object that is
     /// removed from the list is pruned if the rollout created it. Any kind that the agents are permitted to write is
-    /// allowed (see manifests in the agent chart's values), except Secret. Each object needs apiVersion, kind,
+    /// allowed (see manifests in the agent chart's values). A Secret must be empty and of type Opaque or
+    /// kubernetes.io/tls; it is created if absent, and never changed or deleted. Each object needs apiVersion, kind,
     /// metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
     /// a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
     /// when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
@@ -72,7 +73,6 @@ pub struct ClusterScopeRolloutSpec {
     /// per cluster and run. A rollback or a drift repair runs no hook and undoes none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
-    #[x_kube(validation = Rule::new("self.all(one, one.kind != 'Secret' || one.apiVersion != 'v1')").message("Secrets cannot be rolled out, because anyone who can read rollouts could read their data").reason(Reason::FieldValueForbidden))]
     pub manifests: Vec<Manifest>,
     /// An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
     /// clusterrollout render --push or with flux push artifact. The objects are treated like those in manifests. Only

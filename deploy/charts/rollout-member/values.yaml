@@ -108,10 +108,13 @@ failures:
   logLines: 0
 
 manifests:
-  # Resources that rollouts with `spec.manifests` or `workload.set` may manage, per namespace. The namespaces must
-  # exist when the chart is installed. For example:
+  # Resources that rollouts with `spec.manifests` or `workload.set` may manage, per namespace. A rule for `secrets`
+  # allows only creating empty ones. `kubectl clusterrollout permissions` prints the values for a rollout. For example:
   # `[{namespace: shop, rules: [{apiGroups: [""], resources: [configmaps, services]}]}]`.
   namespaced: []
+  # Create the namespaces in `namespaced` that do not exist. Helm never deletes them. If false, they must exist when the
+  # chart is installed.
+  createNamespaces: false
   cluster:
     # Resources that rollouts may manage in all namespaces, and cluster-scoped resources, for example
     # `[{apiGroups: [""], resources: [namespaces]}]`. These rules exclude `kube-system`, the agent's namespace and the
@@ -120,8 +123,9 @@ manifests:
   # Allow rollouts to set `pod-security.kubernetes.io/*` labels on namespaces. Users who can deploy to a namespace could
   # then allow privileged pods in it.
   podSecurityLabels: false
-  # Allow rollouts to grant any permission that the agent has, and to manage ClusterRoles and ClusterRoleBindings. If
-  # false, a Role or RoleBinding may grant only the resources that these rules name for its namespace.
+  # Allow the roles and bindings that these rules name to grant any permission. The agent gets the verbs `escalate` and
+  # `bind`, which amount to cluster-admin with a cluster rule. If false, ClusterRoles and ClusterRoleBindings are
+  # rejected, and a Role or RoleBinding may grant only the resources that these rules name for its namespace.
   rbacEscalation: false
 
 traces:

@@ -38,6 +38,7 @@ async fn install_enroll_and_first_rollout_succeed() {
     certificate_is_bound_to_name_and_membership(&fleet).await;
     undoing_a_change_does_not_undo_its_revocation(&fleet).await;
     reenrolled_agent_reconnects(&fleet).await;
+    crate::agent_permissions::printed_values_suffice_with_enroll_and_helm(&fleet).await;
     uninstall_leaves_no_stuck_finalizers(&fleet).await;
 }
 

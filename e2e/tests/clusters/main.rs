@@ -8,6 +8,7 @@
 mod common;
 
 mod actions;
+mod agent_permissions;
 mod agent_policies;
 mod agentless_scale;
 mod alert_gates;
@@ -57,6 +58,7 @@ mod recreation;
 mod released;
 mod releases;
 mod rollback;
+mod secrets;
 mod stages;
 mod teams;
 mod ten_members;

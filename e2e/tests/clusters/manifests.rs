@@ -313,10 +313,10 @@ async fn missing_permission_is_reported(playground: &Playground) {
     apply(playground, &lenient_rollout(&objects)).await;
     let rejected = |status: &ClusterScopeRolloutStatus| {
         let message = status.waiting_on.as_ref().map(|waiting| waiting.message.as_str()).unwrap_or_default();
-        status.run == 5 && message.contains("Service shop/web") && message.contains("manifests")
+        status.run == 5 && message.contains("services (namespace shop)") && message.contains("permissions -f")
     };
     wait_for_status(playground, ROLLOUT, "to report the missing permission", rejected).await;
-    wait_for_describe(playground, ROLLOUT, &["Rejected", "Service shop/web"]).await;
+    wait_for_describe(playground, ROLLOUT, &["Rejected", "services (namespace shop)"]).await;
     assert_eq!(field_values(playground, "configmap/web", ".data.owner").await, ["web"; 3], "nothing else was applied");
 }
 

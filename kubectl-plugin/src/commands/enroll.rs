@@ -5,7 +5,8 @@
 //! user's own credentials.
 
 mod agentless;
-mod installation;
+mod grants;
+pub(super) mod installation;
 mod takeover;
 
 use std::fmt::Write as _;
@@ -312,6 +313,42 @@ pub(crate) async fn apply_manifests(member_access: &Connection, manifests: &str)
     command.arg(format!("--field-manager={FIELD_MANAGER}"));
     let output = run_with_input(command, manifests.as_bytes()).await?;
     check_output(&output).map(drop).map_err(|stderr| anyhow!("failed to apply the agent manifests: {stderr}"))
+}
+
+/// Applies the permissions in the installation's values to a cluster that `enroll` set up.
+pub(super) async fn grant_permissions(member_access: &Connection, installation: &Installation) -> Result<()> {
+    let namespace = installation.namespace.as_str();
+    if let Some(manager) = external_manager(member_access, namespace).await? {
+        bail!("the agent is managed by {manager}; omit --apply, and pass the output to the member chart");
+    }
+    if !installation.values["workloads"]["namespaces"][0].is_null() {
+        bail!("--apply cannot set workloads.namespaces; omit it, and pass the output to helm install --take-ownership");
+    }
+    let (mut manifests, mut container) = (String::new(), Value::Null);
+    for object in installation.objects()? {
+        let (kind, name) = (&object["kind"], &object["metadata"]["name"]);
+        if kind == "ValidatingAdmissionPolicy"
+            || name == grants::ROLE_NAME
+            || (kind == "Namespace" && name != namespace)
+        {
+            write!(manifests, "---\n{}", crds::yaml::to_string(&object)?)?;
+        } else if let Some(rendered) = object.pointer("/spec/template/spec/containers/0") {
+            container = json!({"name": rendered["name"], "args": rendered["args"]});
+        }
+    }
+    apply_manifests(member_access, &manifests).await?;
+    let get = ["--namespace", namespace, "get", DAEMON_SET, "--ignore-not-found", "--output=name"];
+    if run_in_member(member_access, &get).await?.is_empty() {
+        println!(
+            "permissions granted; the cluster is agentless, so also pass the output of --agentless to the hub chart"
+        );
+        return Ok(());
+    }
+    let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
+    let patch = ["--namespace", namespace, "patch", DAEMON_SET, "--field-manager", FIELD_MANAGER, "--patch", &patch];
+    run_in_member(member_access, &patch).await?;
+    println!("permissions granted; the agent restarts if they changed");
+    Ok(())
 }
 
 /// Returns the manager of an existing agent if it is another tool, such as Helm.

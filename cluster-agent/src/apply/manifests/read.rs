@@ -154,7 +154,9 @@ impl Applier {
         assignment: &Assignment,
         object: &ObjectRef,
     ) -> Result<(Option<WatchScope>, Option<LiveObject>), SyncError> {
-        let Some(kind) = self.find_target_kind(assignment, object).await? else { return Ok((None, None)) };
+        let kind = self.find_target_kind(assignment, object).await?;
+        // Secrets are not watched either.
+        let Some(kind) = kind.filter(|_| !object.is_secret()) else { return Ok((None, None)) };
         let scope = WatchScope::new(&kind.resource, &object.namespace);
         match objects::read(&self.client, object, &kind).await {
             Ok(None) => Ok((Some(scope), None)),

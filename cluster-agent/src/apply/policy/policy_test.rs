@@ -93,16 +93,15 @@ fn rule_47_rule_enables_only_its_group_resource_and_namespace() {
     ] {
         assert!(check(&policy, &object, resource).is_some(), "{object}");
     }
-    insta::assert_snapshot!(check_config_map(&policy, "pay").unwrap(), @"ConfigMap pay/a: rollouts may not manage this kind here; add configmaps of the core API group to remoteAgents.manifests.namespaced for namespace 'pay' in the hub's chart");
+    insta::assert_snapshot!(check_config_map(&policy, "pay").unwrap(), @"ConfigMap pay/a: rollouts may not manage this kind here; add configmaps of the core API group to remoteAgents.manifests.namespaced for namespace 'pay' in the hub's chart; for the values, run kubectl clusterrollout permissions -f FILE");
 }
 
 #[test]
-fn rules_with_wildcards_secrets_or_unknown_fields_are_invalid() {
+fn rules_with_wildcards_or_unknown_fields_are_invalid() {
     for rules in [
         rules("*", &["configmaps"]),
         rules("", &["*"]),
         rules("", &["pods/exec"]),
-        rules("", &["secrets"]),
         json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["a"]}]),
     ] {
         assert!(ManifestRules::parse(&json!({"cluster": {"rules": rules}}).to_string()).is_err(), "{rules}");
@@ -128,7 +127,7 @@ fn rule_47_rollout_cannot_allow_privileged_pods() {
 
 #[test]
 fn rule_47_roles_and_bindings_cannot_exceed_the_manifest_rules() {
-    let enabled = json!({"cluster": {"rules": rules("", &["configmaps", "namespaces"])}});
+    let enabled = json!({"cluster": {"rules": rules("", &["configmaps", "namespaces", "secrets"])}});
     let (default, escalating) = (policy(&[], &enabled), policy(&[], &json!({"rbacEscalation": true})));
     let object = |kind: &str, namespace: &str, key: &str, value: Value| json!({"apiVersion": RBAC, "kind": kind, "metadata": {"namespace": namespace, "name": "a"}, key: value});
     let role = |resource: &str, verb: &str| {

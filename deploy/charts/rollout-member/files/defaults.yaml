@@ -26,6 +26,7 @@ log:
 manifests:
   cluster:
     rules: []
+  createNamespaces: false
   namespaced: []
   podSecurityLabels: false
   rbacEscalation: false

@@ -92,6 +92,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}-scope-{{ .Values.namespace }}
+  annotations:
+    # `kubectl clusterrollout permissions` extends these values, and `enroll` keeps them.
+    rollout.example.com/values: {{ dict "manifests" .Values.manifests "workloads" (pick .Values.workloads "namespaces") | toJson | quote }}
   labels:
     {{- include "rollout-member.labels" . | nindent 4 }}
 spec:
@@ -126,7 +129,7 @@ spec:
   # Requests that can only be for the agent's own state.
   - name: isState
     expression: >-
-      variables.resource == '/secrets' || request.resource.group == 'rollout.example.com'
+      (variables.resource == '/secrets' && !variables.manifestsEnabled) || request.resource.group == 'rollout.example.com'
       || (variables.inAgentNamespace && variables.resource in ['/configmaps', 'coordination.k8s.io/leases'])
       || (variables.isCrd && (!variables.manifestsEnabled || variables.objectName.endsWith('.rollout.example.com')))
   - name: stateId
@@ -153,6 +156,12 @@ spec:
   - expression: "variables.resource != '/secrets' || object == null || dyn(object).type in ['Opaque', 'kubernetes.io/tls']"
     reason: Forbidden
     message: the agent may only write Secrets of type Opaque or kubernetes.io/tls
+  - expression: >-
+      variables.resource != '/secrets' || variables.isState || (request.operation == 'CREATE'
+      && (!has(dyn(object).data) || dyn(object).data.all(key, dyn(object).data[key] == null || size(dyn(object).data[key]) == 0))
+      && !variables.newAnnotations.exists(key, key.startsWith('kubernetes.io/service-account.')))
+    reason: Forbidden
+    message: the agent may only create empty Secrets, without ServiceAccount annotations
   # A conversion webhook makes the API server call any URL. Other names could capture kubectl commands for other kinds.
   - expression: >-
       !(variables.isCrd && variables.isState) || (object != null

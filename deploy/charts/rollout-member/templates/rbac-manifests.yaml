@@ -1,7 +1,33 @@
 {{- include "rollout-member.completeValues" . -}}
 {{- /* Permissions for rollouts with spec.manifests. Only the resources listed in the values are granted. */ -}}
 {{- $name := printf "%s-manifests" (include "rollout-member.name" .) -}}
-{{- $verbs := list "get" "list" "watch" "create" "patch" "delete" -}}
+{{- /* Takes rules and rbacEscalation. grants.rs in the kubectl plugin renders the same for `enroll`. */ -}}
+{{- define "rollout-member.manifestRules" -}}
+{{- range $rule := first . }}
+{{- range $group := $rule.apiGroups }}
+{{- range $rule.resources }}
+- apiGroups: [{{ quote $group }}]
+  resources: [{{ quote . }}]
+  {{- if and (eq $group "") (eq . "secrets") }}
+  # Every other verb can reveal a Secret's content.
+  verbs: [create]
+  {{- else }}
+  verbs: [get, list, watch, create, patch, delete]
+  {{- end }}
+{{- if and (last $) (eq $group "rbac.authorization.k8s.io") }}
+- apiGroups: [{{ quote $group }}]
+  {{- if hasSuffix "bindings" . }}
+  resources: [clusterroles, roles]
+  verbs: [bind]
+  {{- else }}
+  resources: [{{ quote . }}]
+  verbs: [escalate]
+  {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $root := . -}}
 {{- $seen := dict -}}
 {{- range .Values.manifests.namespaced }}
@@ -9,6 +35,19 @@
 {{- fail (printf "manifests.namespaced lists namespace %q twice; merge its rules into one entry" .namespace) }}
 {{- end }}
 {{- $_ := set $seen .namespace true }}
+{{- $isBuiltIn := has .namespace (list "default" "kube-system" "kube-public" "kube-node-lease") }}
+{{- if and $root.Values.manifests.createNamespaces (not $isBuiltIn) (not (lookup "v1" "Namespace" "" .namespace)) }}
+---
+# The namespace leaves the release at the next upgrade, and must survive that.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: {{ quote .namespace }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -18,11 +57,7 @@ metadata:
   labels:
     {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
-{{- range .rules }}
-- apiGroups: {{ toJson .apiGroups }}
-  resources: {{ toJson .resources }}
-  verbs: {{ toJson $verbs }}
-{{- end }}
+{{- include "rollout-member.manifestRules" (list .rules $root.Values.manifests.rbacEscalation) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -49,11 +84,7 @@ metadata:
   labels:
     {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
-{{- range . }}
-- apiGroups: {{ toJson .apiGroups }}
-  resources: {{ toJson .resources }}
-  verbs: {{ toJson $verbs }}
-{{- end }}
+{{- include "rollout-member.manifestRules" (list . $root.Values.manifests.rbacEscalation) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

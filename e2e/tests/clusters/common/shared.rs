@@ -23,7 +23,7 @@ use reset::Baseline;
 /// Two members with three nodes each, where rollouts may apply a few additional kinds.
 pub static TWO: SharedFleet = SharedFleet::new("two", |dir| {
     let rules = json!([
-        {"apiGroups": [""], "resources": ["configmaps"]},
+        {"apiGroups": [""], "resources": ["configmaps", "secrets"]},
         {"apiGroups": ["batch"], "resources": ["jobs"]},
         {"apiGroups": ["lambda.aws.upbound.io"], "resources": ["functions"]},
         {"apiGroups": ["argoproj.io", "apps.kruise.io"], "resources": ["applications", "clonesets", "rollouts"]},

@@ -99,7 +99,7 @@ async fn everything_else_is_rejected(playground: &Playground) {
         ("bind-admin", manifests(&[binding("ClusterRole", "cluster-admin")]), escalation),
         ("bind-future", manifests(&[binding("Role", "future")]), escalation),
         ("read-secrets", manifests(&[role("secrets", "secrets")]), escalation),
-        ("other-kind", manifests(&[account]), "remoteAgents.manifests.namespaced for namespace 'shop'"),
+        ("other-kind", manifests(&[account]), "serviceaccounts (namespace shop)"),
         ("hub-namespace", manifests(&[config_map("rollout-members")]), "reserved for the hub"),
         ("system", dns.to_owned(), "remoteAgents.manifests.namespaced for namespace 'kube-system'"),
         ("pod-security", label.to_owned(), "remoteAgents.manifests.podSecurityLabels"),

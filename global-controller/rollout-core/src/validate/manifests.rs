@@ -80,6 +80,9 @@ pub(super) fn hooks(manifests: &[Manifest]) -> HookSummary {
 pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRef, problems: &mut Problems) {
     let depth = depth(&manifest.0);
     problems.require(depth <= MAX_DEPTH, field, &format!("{depth} levels"), "must be nested at most 64 levels deep");
+    if let Err(error) = manifest.check_secret() {
+        problems.require(false, field, &object.to_string(), &error.to_string());
+    }
     // An excluded hook is only stored. Hooks often have `generateName` instead of a name.
     if manifest.is_excluded_hook() {
         return;
@@ -115,7 +118,7 @@ pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRe
     check_cluster_specific_fields(field, &manifest.0, problems);
 }
 
-/// Checks that the API version and kind are well formed and that the object is not a Secret.
+/// Checks that the API version and kind are well formed.
 pub(super) fn check_kind(field: &str, object: &ObjectRef, problems: &mut Problems) {
     let ObjectRef { api_version, kind, .. } = object;
     let parts: Vec<&str> = api_version.split('/').collect();
@@ -125,13 +128,6 @@ pub(super) fn check_kind(field: &str, object: &ObjectRef, problems: &mut Problem
     let is_valid_kind =
         (1..=MAX_KIND_BYTES).contains(&kind.len()) && kind.chars().all(|character| character.is_ascii_alphanumeric());
     problems.require(is_valid_kind, &format!("{field}.kind"), kind, "must be a kind of at most 63 letters and digits");
-    let is_secret = api_version == "v1" && kind == "Secret";
-    problems.require(
-        !is_secret,
-        field,
-        &object.to_string(),
-        "must not be a Secret: anyone who can read rollouts could read it",
-    );
 }
 
 /// Rejects values that are valid only in the cluster that the object was copied from.

@@ -36,7 +36,10 @@ pub(super) fn check_workload(workload: &Workload, problems: &mut Problems) {
         "must be Deployment, StatefulSet or DaemonSet; for a kind in another API group, also set apiVersion";
     problems.require(is_known, &format!("{FIELD}.kind"), kind, kind_message);
     if !is_apps_v1 {
-        manifests::check_kind(FIELD, &workload.object(), problems);
+        let object = workload.object();
+        manifests::check_kind(FIELD, &object, problems);
+        let message = "must not be a Secret: anyone who can read rollouts could read it";
+        problems.require(!object.is_secret(), FIELD, &object.to_string(), message);
     }
     if !images.is_empty() || set.is_empty() {
         check_images(&format!("{FIELD}.images"), images, problems);

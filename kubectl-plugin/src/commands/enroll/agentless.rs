@@ -98,7 +98,8 @@ async fn cluster_entry(member_access: &Connection) -> Result<Value> {
 /// left out, because a remote agent stores no certificate in the member.
 fn account_manifests(installation: &Installation) -> Result<String> {
     let mut objects = installation.objects()?;
-    for rules in objects.iter_mut().filter_map(|object| object.get_mut("rules")?.as_array_mut()) {
+    let own = objects.iter_mut().filter(|object| object["metadata"]["name"] == ACCOUNT);
+    for rules in own.filter_map(|object| object.get_mut("rules")?.as_array_mut()) {
         rules.retain(|rule| rule["resources"] != json!(["secrets"]));
     }
     objects.retain(|object| !["DaemonSet", "Service"].iter().any(|kind| object["kind"] == *kind));

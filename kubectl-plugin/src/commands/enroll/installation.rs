@@ -4,9 +4,11 @@
 //! the kubeconfigs of other members.
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use crds::permissions::ManifestRules;
 use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
+use super::grants::{VALUES_ANNOTATION, add_grants};
 use crate::arguments::{Connection, EnrollArguments};
 use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
@@ -51,11 +53,13 @@ impl InstalledNamespaces {
 
 /// Where the agent is installed in one cluster.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Installation {
+pub(crate) struct Installation {
     /// The agent's namespace.
     pub namespace: String,
     /// The namespace that the agent must stay out of. On a member, it is usually the agent's own.
     controller_namespace: String,
+    /// The chart values for the agent's permissions. Null for a new agent.
+    pub values: Value,
 }
 
 impl Installation {
@@ -79,7 +83,35 @@ impl Installation {
         // Printed manifests may be meant for the hub, unless they use the default namespace, which the hub rejects. In
         // any other cluster, a namespace with the name of the hub's is an ordinary one.
         let may_be_hub = member_access.is_none() && requested.is_some_and(|namespace| namespace != DEFAULT_NAMESPACE);
-        Self::choose(installed, requested, if may_be_hub { hub_namespace } else { DEFAULT_NAMESPACE })
+        let chosen = Self::choose(installed, requested, if may_be_hub { hub_namespace } else { DEFAULT_NAMESPACE })?;
+        match member_access.filter(|_| !arguments.no_agent) {
+            Some(access) => chosen.with_current_values(access).await,
+            None => Ok(chosen),
+        }
+    }
+
+    /// Returns the existing installation in a cluster.
+    pub async fn find(member_access: &Connection) -> Result<Self> {
+        let installed = InstalledNamespaces::find(member_access).await?;
+        if installed.agent.is_none() {
+            bail!("the cluster has no ClusterRoleBinding cluster-agent; enroll the cluster first");
+        }
+        Self::choose(installed, None, DEFAULT_NAMESPACE)?.with_current_values(member_access).await
+    }
+
+    async fn with_current_values(self, member_access: &Connection) -> Result<Self> {
+        let policy = format!("validatingadmissionpolicy/cluster-agent-scope-{}", self.namespace);
+        let path = format!("--output=jsonpath={{.metadata.annotations.{}}}", VALUES_ANNOTATION.replace('.', "\\."));
+        let output = kubectl(member_access).args(["get", &policy, "--ignore-not-found", &path]).output().await;
+        let output = output.context(KUBECTL_NOT_FOUND)?;
+        let text =
+            check_output(&output).map_err(|stderr| anyhow!("failed to read the agent's permissions: {stderr}"))?;
+        if text.is_empty() {
+            return Ok(self);
+        }
+        let values =
+            serde_json::from_slice(text).with_context(|| format!("invalid {VALUES_ANNOTATION} on {policy}"))?;
+        Ok(Self { values, ..self })
     }
 
     /// `reserved` is the namespace that the agent stays out of if no controller was found in the cluster.
@@ -98,12 +130,12 @@ impl Installation {
             );
         }
         let controller_namespace = controller.unwrap_or_else(|| reserved.to_owned());
-        Ok(Self { namespace: namespace.to_owned(), controller_namespace })
+        Ok(Self { namespace: namespace.to_owned(), controller_namespace, values: Value::Null })
     }
 
-    /// Returns the objects that the agent's chart renders for these namespaces.
+    /// Returns the objects that the agent's chart renders for these namespaces and the `manifests` value.
     pub fn objects(&self) -> Result<Vec<Value>> {
-        let Self { namespace, controller_namespace } = self;
+        let Self { namespace, controller_namespace, values } = self;
         let flag = |namespace: &str| format!("--controller-namespace={namespace}");
         let default_flag = flag(DEFAULT_NAMESPACE);
         let parts = AGENT_MANIFESTS.split(&default_flag).map(|part| part.replace(DEFAULT_NAMESPACE, namespace));
@@ -118,6 +150,14 @@ impl Installation {
                 variable["expression"] = json!(format!("'{controller_namespace}'"));
             }
         }
+        if let Some(value) = values.get("manifests") {
+            let rules = ManifestRules::parse(&value.to_string()).map_err(|error| anyhow!("manifests: {error}"))?;
+            let mut listed = rules.namespaced.iter().map(|entry| &entry.namespace);
+            if let Some(reserved) = listed.find(|listed| [namespace, controller_namespace].contains(listed)) {
+                bail!("namespace {reserved} is reserved for ClusterRollout's components; use another namespace");
+            }
+            add_grants(&mut objects, &rules);
+        }
         Ok(objects)
     }
 }
@@ -126,7 +166,7 @@ impl Installation {
 impl Installation {
     /// Returns the installation on a member that is not the hub.
     pub fn on_member(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned(), controller_namespace: namespace.to_owned() }
+        Self { namespace: namespace.to_owned(), controller_namespace: namespace.to_owned(), values: Value::Null }
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) fn handle_existing(hook: &DesiredHook, live: &Value, token: Option<&s
     let object = &hook.target.object;
     let is_current = token.is_some_and(|token| live["metadata"]["annotations"][TOKEN_ANNOTATION] == token);
     let is_replaced = hook.settings.delete_policies.contains(&HookDeletePolicy::BeforeCreation);
-    if (is_current && is_created_by_agent(live)) || (object.group(), object.kind.as_str()) == ("", "Secret") {
+    if is_current && is_created_by_agent(live) {
         Existing::Keep
     } else if may_delete(object, live) && (is_replaced || runs_to_completion(object) || is_terminating(live)) {
         Existing::Replace
@@ -148,7 +148,6 @@ mod tests {
             ("ConfigMap", keeps, CREATE_MANAGER, "earlier", Existing::Update),
             ("ConfigMap", "", UPDATE_MANAGER, "earlier", Existing::Update),
             ("PersistentVolumeClaim", "", CREATE_MANAGER, "earlier", Existing::Update),
-            ("Secret", "", CREATE_MANAGER, "earlier", Existing::Keep),
         ] {
             let live = json!({"metadata": {"annotations": {TOKEN_ANNOTATION: token}, "managedFields": [{"manager": manager}]}});
             assert_eq!(handle_existing(&hook(kind, policy), &live, Some("current")), expected, "{kind} {live}");

@@ -39,7 +39,7 @@ impl Applier {
             // An operator in the payload, or an earlier hook, may install the kind. Helm does not check it either.
             return Ok(());
         };
-        if !self.permissions.may_create(&self.client, (object, &slot.kind)).await? {
+        if !self.permissions.may_create(&self.client, object, &slot.kind.resource.plural).await? {
             return Err(Error::NotAllowed(rejections::not_enabled_message(object)));
         }
         self.preflight_content(ctx, &hook.target).await?;

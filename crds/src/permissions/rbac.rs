@@ -5,16 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use crds::ObjectRef;
 use serde_json::Value;
 
+use super::rules::ManifestRules;
+use crate::v1alpha1::object_ref::ObjectRef;
+
 /// The RBAC API group.
-pub(super) const GROUP: &str = "rbac.authorization.k8s.io";
-/// The verbs that the member chart grants for each resource in `manifests`.
-const VERBS: [&str; 6] = ["get", "list", "watch", "create", "patch", "delete"];
+pub const GROUP: &str = "rbac.authorization.k8s.io";
+/// The verbs that the member chart grants for each resource in `manifests`, except Secrets.
+pub const VERBS: [&str; 6] = ["get", "list", "watch", "create", "patch", "delete"];
 
 /// Returns the role that a `RoleBinding` grants.
-pub(super) fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRef> {
+pub fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRef> {
     if (object.group(), object.kind.as_str()) != (GROUP, "RoleBinding") {
         return None;
     }
@@ -27,14 +29,15 @@ pub(super) fn bound_role(object: &ObjectRef, binding: &Value) -> Option<ObjectRe
     Some(ObjectRef { api_version: format!("{GROUP}/v1"), kind: kind.to_owned(), namespace, name: name.to_owned() })
 }
 
-/// Describes how an RBAC object with the content `next` exceeds the resources that `is_allowed(group, resource)`
-/// accepts. `role` is the content of a binding's role.
-pub(super) fn find_escalation(
+/// Describes how an RBAC object with the content `next` exceeds the resources that `rules` name for its
+/// namespace. `role` is the content of a binding's role.
+pub fn find_escalation(
     object: &ObjectRef,
     next: &Value,
     role: Option<&Value>,
-    is_allowed: impl Fn(&str, &str) -> bool,
+    rules: &ManifestRules,
 ) -> Option<String> {
+    let is_allowed = |group: &str, resource: &str| rules.allows(&object.namespace, group, resource);
     match (object.kind.as_str(), bound_role(object, next).zip(role)) {
         ("Role", _) => find_excess(next, is_allowed).map(|excess| format!("rollouts may not grant {excess}")),
         ("RoleBinding", Some((reference, role))) => find_excess(role, is_allowed)
@@ -52,9 +55,10 @@ fn find_excess(role: &Value, is_allowed: impl Fn(&str, &str) -> bool) -> Option<
     if !role["aggregationRule"].is_null() {
         return Some("aggregated permissions".to_owned());
     }
-    // A Role that covers namespaces lets its subjects change the Pod Security labels of their own namespace.
+    // A Role that covers namespaces lets its subjects change the Pod Security labels of their own namespace. A rule
+    // for Secrets lets rollouts create only empty ones.
     let is_grantable = |group: &str, resource: &str| {
-        (group, resource) != ("", "namespaces") && group != crds::GROUP && is_allowed(group, resource)
+        !matches!((group, resource), ("", "namespaces" | "secrets") | (crate::GROUP, _)) && is_allowed(group, resource)
     };
     role["rules"].as_array().into_iter().flatten().find_map(|rule| {
         let names = |key: &str| rule[key].as_array().into_iter().flatten().map(|name| name.as_str().unwrap_or("*"));

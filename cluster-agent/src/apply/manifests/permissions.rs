@@ -1,0 +1,54 @@
+//! Finds all permissions that a change lacks, so that one update of the chart's values is enough (rule 65).
+
+use crds::Intent;
+use crds::permissions::{ManifestRules, RequiredPermissions};
+
+use crate::apply::Applier;
+use crate::apply::errors::{Error, Rejection};
+use crate::apply::snapshot::ManifestState;
+use crate::cluster::assignment::Assignment;
+
+impl Applier {
+    /// Checks a change that has not started. This only improves the message: each request is checked again.
+    pub(super) async fn find_missing_permissions(
+        &self,
+        assignment: &Assignment,
+        state: &ManifestState,
+    ) -> Result<Option<Rejection>, Error> {
+        let hash = assignment.spec.content_hash().unwrap_or_default();
+        let has_started =
+            assignment.applied_hash() == Some(&hash) || state.has_started(&hash, &assignment.spec.rollout);
+        if has_started || assignment.effective_intent() == Intent::Rollback {
+            return Ok(None);
+        }
+        let mut required = RequiredPermissions::default();
+        for manifest in assignment.manifests() {
+            // No value allows such an object, and its own rejection says so.
+            if self.policy.check_object(&manifest.object()).is_some() {
+                return Ok(None);
+            }
+            required.add(&manifest);
+        }
+        let granted = &self.policy.manifests;
+        let (mut missing, mut extended) = (ManifestRules::default(), granted.clone());
+        for (object, defined) in required.kinds() {
+            // The read of the object reports a discovery error, an unknown kind and a wrong scope.
+            let kind = self.kinds.find(&self.client, object).await.ok().flatten();
+            let served = kind.filter(|kind| kind.check_scope(object).is_none()).map(|kind| kind.resource.plural);
+            let Some(resource) = served.as_deref().or(defined) else { continue };
+            let (namespace, group) = (object.namespace.as_str(), object.group());
+            if !granted.allows(namespace, group, resource)
+                || !self.permissions.may_create(&self.client, object, resource).await?
+            {
+                missing.add(namespace, group, resource);
+                extended.add(namespace, group, resource);
+            }
+        }
+        let lacks_resources = missing != ManifestRules::default();
+        missing.pod_security_labels = required.pod_security_labels && !granted.pod_security_labels;
+        missing.rbac_escalation = !granted.rbac_escalation && required.exceeds(&extended);
+        // If only one of the two options is missing, the dry run names the label or the permission.
+        let is_reported = lacks_resources || (missing.pod_security_labels && missing.rbac_escalation);
+        Ok(is_reported.then(|| Rejection::Invalid(self.policy.describe_missing(&missing))))
+    }
+}

@@ -1,0 +1,64 @@
+//! Collects the permissions that the objects of a payload require.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::rbac;
+use super::rules::ManifestRules;
+use crate::v1alpha1::object_ref::ObjectRef;
+use crate::v1alpha1::payload::manifest::Manifest;
+
+/// The prefix of the Pod Security admission labels on a namespace.
+pub const POD_SECURITY_LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
+
+/// The permissions that a payload requires. Objects are added one at a time, and only RBAC objects are kept.
+#[derive(Debug, Default)]
+pub struct RequiredPermissions {
+    /// One object for each namespace, group and kind.
+    samples: BTreeMap<(String, String, String), ObjectRef>,
+    /// The resource names that the payload's CRDs define, by group and kind.
+    defined: BTreeMap<(String, String), String>,
+    rbac_objects: BTreeMap<ObjectRef, Value>,
+    /// True if a Namespace has a Pod Security label.
+    pub pod_security_labels: bool,
+}
+
+impl RequiredPermissions {
+    /// Adds an object of which only the reference is known.
+    pub fn add_reference(&mut self, object: ObjectRef) {
+        self.samples.insert((object.namespace.clone(), object.group().to_owned(), object.kind.clone()), object);
+    }
+
+    /// Adds an object that members receive.
+    pub fn add(&mut self, manifest: &Manifest) {
+        let (object, content) = (manifest.object(), &manifest.0);
+        let text = |pointer: &str| content.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
+        match (object.group(), object.kind.as_str()) {
+            ("apiextensions.k8s.io", "CustomResourceDefinition") => {
+                self.defined.insert((text("/spec/group"), text("/spec/names/kind")), text("/spec/names/plural"));
+            }
+            ("", "Namespace") => {
+                let mut labels = content["metadata"]["labels"].as_object().into_iter().flatten();
+                self.pod_security_labels |= labels.any(|(key, _)| key.starts_with(POD_SECURITY_LABEL_PREFIX));
+            }
+            (rbac::GROUP, _) => drop(self.rbac_objects.insert(object.clone(), content.clone())),
+            _ => {}
+        }
+        self.add_reference(object);
+    }
+
+    /// Returns one object for each namespace and kind, with its resource name if a CRD in the payload defines it.
+    pub fn kinds(&self) -> Vec<(&ObjectRef, Option<&str>)> {
+        let defined = |object: &ObjectRef| self.defined.get(&(object.group().to_owned(), object.kind.clone()));
+        self.samples.values().map(|object| (object, defined(object).map(String::as_str))).collect()
+    }
+
+    /// Returns true if a role or binding grants more than `rules` name, or binds a role that is not in the payload.
+    pub fn exceeds(&self, rules: &ManifestRules) -> bool {
+        self.rbac_objects.iter().any(|(object, content)| {
+            let role = rbac::bound_role(object, content).and_then(|role| self.rbac_objects.get(&role));
+            rbac::find_escalation(object, content, role, rules).is_some()
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Renders the member chart's `manifests` value without Helm, for agents that `enroll` installs.
+//!
+//! This mirrors `rbac-manifests.yaml` and `admission.yaml` of the chart. A cluster test compares the two.
+
+use crds::permissions::{ManifestRules, Rule, rbac};
+use serde_json::{Value, json};
+
+/// The annotation of the scope policy that holds the chart values for the agent's permissions, as JSON.
+pub(super) const VALUES_ANNOTATION: &str = "rollout.example.com/values";
+/// The name of the roles and bindings.
+pub(super) const ROLE_NAME: &str = "cluster-agent-manifests";
+
+/// Adds `rules` to the objects that the chart renders with default values. The roles come last, so that they are
+/// applied after the policies that restrict them.
+pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
+    if *rules == ManifestRules::default() {
+        return;
+    }
+    for object in &mut *objects {
+        let arguments = list_at(object, "/spec/template/spec/containers/0/args");
+        for argument in
+            arguments.filter(|argument| argument.as_str().is_some_and(|text| text.starts_with("--manifests=")))
+        {
+            *argument = json!(format!("--manifests={}", json!(rules)));
+        }
+        for variable in list_at(object, "/spec/variables").filter(|variable| variable["name"] == "manifestsEnabled") {
+            variable["expression"] = json!(enabled_expression(rules));
+        }
+        if object["metadata"]["annotations"].get(VALUES_ANNOTATION).is_some() {
+            object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(json!({"manifests": rules}).to_string());
+            if let Some(Value::Array(matched)) = object.pointer_mut("/spec/matchConstraints/resourceRules") {
+                matched.extend(rules.cluster.rules.iter().map(|rule| {
+                    json!({"apiGroups": rule.api_groups, "apiVersions": ["*"], "resources": rule.resources,
+                           "operations": ["CREATE", "UPDATE", "DELETE"], "scope": "*"})
+                }));
+            }
+        }
+    }
+    let base = objects.iter().find(|object| object["kind"] == "ClusterRoleBinding").cloned().unwrap_or_default();
+    let namespaced = rules.namespaced.iter().map(|entry| (Some(&entry.namespace), &entry.rules));
+    for (namespace, listed) in namespaced.chain([(None, &rules.cluster.rules)]).filter(|(_, listed)| !listed.is_empty())
+    {
+        let mut metadata = base["metadata"].clone();
+        metadata["name"] = json!(ROLE_NAME);
+        if let Some(namespace) = namespace {
+            metadata["namespace"] = json!(namespace);
+            if rules.create_namespaces {
+                objects.push(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}));
+            }
+        }
+        let (version, kind) = (&base["apiVersion"], if namespace.is_some() { "Role" } else { "ClusterRole" });
+        let role_rules = role_rules(listed, rules.rbac_escalation);
+        objects.push(json!({"apiVersion": version, "kind": kind, "metadata": metadata, "rules": role_rules}));
+        objects.push(json!({"apiVersion": version, "kind": format!("{kind}Binding"), "metadata": metadata,
+            "roleRef": {"apiGroup": rbac::GROUP, "kind": kind, "name": ROLE_NAME}, "subjects": base["subjects"]}));
+    }
+}
+
+fn list_at<'a>(object: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mut Value> {
+    object.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Returns the CEL expression that is true for the requests that `rules` allow.
+fn enabled_expression(rules: &ManifestRules) -> String {
+    let clause = |target: &str, rules: &[Rule]| {
+        let names: Value = rules.iter().flat_map(Rule::pairs).map(|(group, name)| format!("{group}/{name}")).collect();
+        format!("(variables.target {target} && variables.resource in {names})")
+    };
+    let namespaced = rules.namespaced.iter().map(|entry| clause(&format!("== '{}'", entry.namespace), &entry.rules));
+    let clauses: Vec<String> = namespaced.chain([clause("!= 'kube-system'", &rules.cluster.rules)]).collect();
+    format!("!variables.inAgentNamespace && ( {})", clauses.join(" || "))
+}
+
+fn role_rules(rules: &[Rule], rbac_escalation: bool) -> Vec<Value> {
+    let mut granted = Vec::new();
+    for (group, resource) in rules.iter().flat_map(Rule::pairs) {
+        let mut grant = |resources: &[&str], verbs: &[&str]| {
+            granted.push(json!({"apiGroups": [group], "resources": resources, "verbs": verbs}));
+        };
+        grant(&[resource], if (group, resource) == ("", "secrets") { &["create"] } else { &rbac::VERBS });
+        if rbac_escalation && group == rbac::GROUP {
+            if resource.ends_with("bindings") {
+                grant(&["clusterroles", "roles"], &["bind"]);
+            } else {
+                grant(&[resource], &["escalate"]);
+            }
+        }
+    }
+    granted
+}

@@ -1,0 +1,116 @@
+//! `permissions`: computes the chart values with which an agent can apply the payloads of rollouts.
+
+mod values;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use crds::{ClusterScopeRolloutSpec, ObjectRef};
+use kube::core::{ApiResource, GroupVersionKind};
+use serde_json::{Value, json};
+
+use self::values::Requirements;
+use super::enroll::{grant_permissions, installation::Installation};
+use crate::arguments::{Connection, PermissionsArguments};
+use crate::kubectl::kubectl;
+use crate::output::sanitize_line;
+
+pub(crate) async fn run(connection: &Connection, arguments: &PermissionsArguments) -> Result<()> {
+    let PermissionsArguments { member_context, member_kubeconfig, .. } = arguments;
+    let member = (member_context.is_some() || member_kubeconfig.is_some()).then(|| Connection {
+        kubeconfig: member_kubeconfig.clone().or_else(|| connection.kubeconfig.clone()),
+        context: member_context.clone(),
+        as_user: None,
+        as_groups: Vec::new(),
+    });
+    let mut requirements = Requirements::default();
+    for file in &arguments.filename {
+        add_file(&mut requirements, file, arguments).await.with_context(|| format!("in {file}"))?;
+    }
+    let mut resources = Vec::new();
+    for (object, defined) in requirements.objects.kinds() {
+        let resource = match defined {
+            Some(resource) => resource.to_owned(),
+            None => find_resource(member.as_ref(), object).await,
+        };
+        resources.push((object, resource));
+    }
+    let installation = match &member {
+        Some(member) => Some(Installation::find(member).await?),
+        None => None,
+    };
+    let mut values = match (&arguments.values, &installation) {
+        (Some(file), _) => {
+            crds::yaml::from_str(&read_file(file)?).with_context(|| format!("invalid --values {file}"))?
+        }
+        (None, Some(installation)) => installation.values.clone(),
+        (None, None) => {
+            eprintln!("Note: Helm replaces lists. To keep existing permissions, add --member-context or --values.");
+            json!({})
+        }
+    };
+    for warning in requirements.extend_values(&mut values, &resources, arguments.agentless)? {
+        eprintln!("Warning: {warning}");
+    }
+    match member.zip(installation).filter(|_| arguments.apply) {
+        Some((member, mut installation)) => {
+            installation.values = values;
+            grant_permissions(&member, &installation).await?;
+        }
+        None => print!("{}", crds::yaml::to_string(&values)?),
+    }
+    Ok(())
+}
+
+fn read_file(file: &str) -> Result<String> {
+    let text = if file == "-" { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };
+    text.with_context(|| format!("failed to read {file}"))
+}
+
+/// Adds the rollouts in a file, and ignores its other objects.
+async fn add_file(requirements: &mut Requirements, file: &str, arguments: &PermissionsArguments) -> Result<()> {
+    let mut rollouts = oci_artifact::parse_manifests(&read_file(file)?).collect::<Result<Vec<_>, _>>()?;
+    rollouts.retain(|manifest| manifest.0["kind"] == "ClusterScopeRollout");
+    ensure!(!rollouts.is_empty(), "no ClusterScopeRollout found; create one with kubectl clusterrollout render");
+    for mut rollout in rollouts {
+        let name = rollout.object();
+        let spec: ClusterScopeRolloutSpec =
+            serde_json::from_value(rollout.0["spec"].take()).with_context(|| format!("{name} has an invalid spec"))?;
+        if spec.workload.is_none() && spec.manifests.is_empty() && spec.artifact.is_none() {
+            bail!("{name} has no payload; set workload, manifests or artifact");
+        }
+        requirements.add_spec(&spec)?;
+        if let Some(artifact) = &spec.artifact {
+            let registry = oci_artifact::Registry {
+                credentials: None,
+                plain_http: arguments.plain_http,
+                ca: arguments.ca_file.as_ref().map(std::fs::read).transpose()?,
+            };
+            let layer = registry.pull(&artifact.url, &artifact.digest).await;
+            let bundle = oci_artifact::unpack(&layer.with_context(|| format!("failed to pull {artifact}"))?)?;
+            for manifest in bundle.manifests() {
+                requirements.add_manifest(&manifest?)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the resource name of a kind. Built-in kinds have regular plurals. For others, the member is asked.
+async fn find_resource(member: Option<&Connection>, object: &ObjectRef) -> String {
+    let group = object.group();
+    let regular = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "", &object.kind)).plural;
+    if !group.contains('.') || group.ends_with(".k8s.io") {
+        return regular;
+    }
+    let discover = async {
+        let path = format!("--raw=/apis/{}", object.api_version);
+        let output = kubectl(member?).args(["get", "--request-timeout=20s", &path]).output().await.ok()?;
+        let list: Value = serde_json::from_slice(&output.stdout).ok()?;
+        let served = list["resources"].as_array()?.iter().filter(|resource| resource["kind"] == *object.kind);
+        served.filter_map(|resource| resource["name"].as_str()).find(|name| !name.contains('/')).map(str::to_owned)
+    };
+    discover.await.unwrap_or_else(|| {
+        let note = format!("Note: no CRD found for {object}; assuming that its resource name is {regular}.");
+        eprintln!("{}", sanitize_line(&note));
+        regular
+    })
+}

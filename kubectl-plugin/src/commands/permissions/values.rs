@@ -1,0 +1,243 @@
+//! Turns payloads into chart values. No I/O.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use crds::permissions::{ManifestRules, POD_SECURITY_LABEL_PREFIX, RequiredPermissions, Rule, SYSTEM_NAMESPACE, rbac};
+use crds::{
+    ClusterScopeRolloutSpec, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, Manifest, ObjectRef, REMOTE_AGENT_NAMESPACE,
+};
+use serde_json::{Value, json};
+
+use crate::discovery::DEFAULT_NAMESPACE;
+
+/// The namespaces that no `manifests` value opens.
+const RESERVED_NAMESPACES: [&str; 4] =
+    [DEFAULT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE, ENROLLMENT_NAMESPACE];
+/// The resources that can run a pod as any `ServiceAccount` of their namespace.
+const POD_RESOURCES: [&str; 8] =
+    ["pods", "replicationcontrollers", "replicasets", "deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
+
+/// What the rollouts in the input require.
+#[derive(Debug, Default)]
+pub(super) struct Requirements {
+    pub objects: RequiredPermissions,
+    /// The namespaces of rollouts that change only the images of a built-in workload.
+    image_namespaces: BTreeSet<String>,
+    /// True if a patch changes a role or binding, so that the result is unknown here.
+    patches_rbac: bool,
+    is_on_hub: bool,
+}
+
+impl Requirements {
+    /// Adds everything in a spec except the objects of its artifact.
+    pub fn add_spec(&mut self, spec: &ClusterScopeRolloutSpec) -> Result<()> {
+        if let Some(workload) = &spec.workload {
+            let object = workload.object();
+            self.is_on_hub |= !workload.location.is_member();
+            let is_built_in = object.is_cron_job() || (object.group() == "apps" && workload.location.is_member());
+            if is_built_in && workload.set.is_empty() {
+                self.image_namespaces.insert(object.namespace);
+            } else {
+                check_object(&object)?;
+                ensure!(!object.is_secret(), "{object}: workload cannot name a Secret");
+                self.add_patch(&object.kind, &json!(workload.set));
+                self.objects.add_reference(object);
+            }
+        }
+        for entry in &spec.overrides {
+            if let Some(target) = &entry.target {
+                self.add_patch(&target.kind, &json!(entry.json_patch));
+            }
+        }
+        spec.manifests.iter().try_for_each(|manifest| self.add_manifest(manifest))
+    }
+
+    pub fn add_manifest(&mut self, manifest: &Manifest) -> Result<()> {
+        manifest.check_secret().with_context(|| manifest.object())?;
+        if !manifest.is_excluded_hook() {
+            check_object(&manifest.object())?;
+            self.objects.add(manifest);
+        }
+        Ok(())
+    }
+
+    fn add_patch(&mut self, kind: &str, patch: &Value) {
+        self.patches_rbac |= ["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"].contains(&kind);
+        // A JSON pointer escapes the slash.
+        let prefix = POD_SECURITY_LABEL_PREFIX.trim_end_matches('/');
+        self.objects.pod_security_labels |= kind == "Namespace" && patch.to_string().contains(prefix);
+    }
+
+    /// Adds the requirements to the values of the member chart or, if `agentless`, of the hub chart. `resources` has the
+    /// resource name of each kind. Returns warnings.
+    pub fn extend_values(
+        &self,
+        values: &mut Value,
+        resources: &[(&ObjectRef, String)],
+        agentless: bool,
+    ) -> Result<Vec<String>> {
+        let manifests = value_at(values, if agentless { "remoteAgents.manifests" } else { "manifests" })?;
+        let parse =
+            |value: &Value| ManifestRules::parse(&value.to_string()).map_err(|error| anyhow!("manifests: {error}"));
+        let mut rules = if manifests.is_null() { ManifestRules::default() } else { parse(manifests)? };
+        let listed_namespaces = rules.namespaced.len();
+        for (object, resource) in resources {
+            rules.add(&object.namespace, object.group(), resource);
+        }
+        rules.create_namespaces |= !agentless && rules.namespaced.len() > listed_namespaces;
+        rules.pod_security_labels |= self.objects.pod_security_labels;
+        rules.rbac_escalation |= self.patches_rbac || self.objects.exceeds(&rules);
+        *manifests = json!(rules);
+        // Names from the payload end up in RBAC rules and CEL expressions.
+        parse(manifests)?;
+
+        let mut warnings: Vec<String> = describe_privileges(&rules).into_iter().collect();
+        let path = if agentless { "remoteAgents.workloadNamespaces" } else { "workloads.namespaces" };
+        warnings.extend(self.extend_image_namespaces(values, path)?);
+        if self.is_on_hub {
+            warnings.push("a workload has location Hub, so the agent on the hub needs these values".to_owned());
+        }
+        Ok(warnings)
+    }
+
+    /// An empty list allows image changes in all ordinary namespaces, so it stays empty if possible.
+    fn extend_image_namespaces(&self, values: &mut Value, path: &str) -> Result<Option<String>> {
+        let current = path.split('.').fold(&*values, |value, key| &value[key]).clone();
+        let listed: Option<BTreeSet<String>> =
+            serde_json::from_value(current).with_context(|| format!("invalid {path}"))?;
+        let listed = listed.unwrap_or_default();
+        let is_protected = |name: &String| [SYSTEM_NAMESPACE, DEFAULT_NAMESPACE].contains(&name.as_str());
+        if listed.is_empty() && !self.image_namespaces.iter().any(is_protected) {
+            return Ok(None);
+        }
+        *value_at(values, path)? = listed.union(&self.image_namespaces).cloned().collect();
+        Ok(listed
+            .is_empty()
+            .then(|| format!("{path} now limits image changes; add the namespaces of your other rollouts")))
+    }
+}
+
+/// Returns the value at a dotted path, which is created if necessary.
+fn value_at<'a>(values: &'a mut Value, path: &str) -> Result<&'a mut Value> {
+    path.split('.').try_fold(values, |value, key| {
+        ensure!(value.is_object() || value.is_null(), "cannot set {path}, because the existing values are not a map");
+        Ok(&mut value[key])
+    })
+}
+
+/// Fails for an object that agents reject whatever their values are.
+fn check_object(object: &ObjectRef) -> Result<()> {
+    let is_namespace = object.group().is_empty() && object.kind == "Namespace";
+    let namespace = if is_namespace { &object.name } else { &object.namespace };
+    let is_reserved = RESERVED_NAMESPACES.contains(&namespace.as_str())
+        || (is_namespace && namespace == SYSTEM_NAMESPACE)
+        || object.group() == crds::GROUP;
+    ensure!(!is_reserved, "{object} belongs to ClusterRollout or to the system, so no values allow it; remove it");
+    // A cluster rule for a namespaced kind would open every namespace, and the agent would still reject the object.
+    let is_namespaced = match object.group() {
+        "" => !["Namespace", "Node", "PersistentVolume"].contains(&object.kind.as_str()),
+        rbac::GROUP => object.kind.starts_with("Role"),
+        group => !group.contains('.'),
+    };
+    ensure!(!is_namespaced || !object.namespace.is_empty(), "{object} has no namespace; set metadata.namespace");
+    Ok(())
+}
+
+/// Returns a warning if the rules give control of the cluster or of a namespace.
+fn describe_privileges(rules: &ManifestRules) -> Option<String> {
+    let escalates = |group: &str| group == rbac::GROUP && rules.rbac_escalation;
+    let mut causes = Vec::new();
+    for (group, resource) in rules.cluster.rules.iter().flat_map(Rule::pairs) {
+        let controls_api = ["admissionregistration.k8s.io", "apiregistration.k8s.io"].contains(&group);
+        if escalates(group) || controls_api || resource == "persistentvolumes" {
+            causes.push(resource.to_owned());
+        }
+    }
+    let system = rules.namespaced.iter().filter(|entry| entry.namespace == SYSTEM_NAMESPACE);
+    for (group, resource) in system.flat_map(|entry| &entry.rules).flat_map(Rule::pairs) {
+        if escalates(group) || POD_RESOURCES.contains(&resource) {
+            causes.push(format!("{resource} in {SYSTEM_NAMESPACE}"));
+        }
+    }
+    causes.extend(rules.pod_security_labels.then(|| "podSecurityLabels".to_owned()));
+    if causes.is_empty() {
+        let warning =
+            "rbacEscalation gives full control, including Secrets, of each namespace that lists roles or rolebindings";
+        return rules.rbac_escalation.then(|| warning.to_owned());
+    }
+    Some(format!(
+        "these values amount to cluster-admin, for the agent and for everyone who may roll out the following: {}",
+        causes.join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn yaml(text: &str) -> Value {
+        crds::yaml::from_str(text).unwrap()
+    }
+
+    fn extend(existing: &str, spec: &str) -> Result<(Value, String)> {
+        let mut requirements = Requirements::default();
+        let spec = yaml(&format!("{{rolloutStrategy: {{}}, {spec}}}"));
+        requirements.add_spec(&serde_json::from_value(spec).unwrap())?;
+        let kinds = requirements.objects.kinds();
+        let resources: Vec<_> = kinds.iter().map(|(object, _)| (*object, object.kind.to_lowercase() + "s")).collect();
+        let mut values = yaml(existing);
+        let warnings = requirements.extend_values(&mut values, &resources, false)?;
+        Ok((values, warnings.concat()))
+    }
+
+    #[test]
+    fn existing_values_are_kept_and_not_widened() {
+        let values = |more: &str| {
+            format!(
+                "{{log: {{format: text}}, manifests: {{namespaced: [{{namespace: a, rules: [{{apiGroups: ['', b], resources: [pods]}}{more}]}}]}}}}"
+            )
+        };
+        let spec = "manifests: [{apiVersion: v1, kind: Pod, metadata: {namespace: a, name: x}},
+            {apiVersion: v1, kind: Secret, metadata: {namespace: a, name: x}},
+            {apiVersion: v1, kind: Service, metadata: {namespace: a, name: x, annotations: {helm.sh/hook: test}}}]";
+        let expected = yaml(&values(", {apiGroups: [''], resources: [secrets]}"));
+        assert_eq!(extend(&values(""), spec).unwrap(), (expected, String::new()));
+    }
+
+    #[test]
+    fn rule_65_escalation_is_enabled_only_if_needed_and_with_a_warning() {
+        for (kind, namespace, resource, expected) in [
+            ("Role", "a", "roles", None),
+            ("Role", "a", "secrets", Some("full control")),
+            ("Role", "kube-system", "secrets", Some("cluster-admin")),
+            ("ClusterRole", "", "roles", Some("cluster-admin")),
+        ] {
+            let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind,
+                "metadata": {"namespace": namespace, "name": "x"},
+                "rules": [{"apiGroups": [rbac::GROUP], "resources": [resource], "verbs": ["get"]}]});
+            let (values, warnings) = extend("null", &format!("manifests: [{role}]")).unwrap();
+            assert_eq!(values["manifests"]["rbacEscalation"] == true, expected.is_some(), "{role}");
+            assert!(expected.map_or(warnings.is_empty(), |text| warnings.contains(text)), "{warnings}");
+        }
+    }
+
+    #[test]
+    fn image_rollouts_list_namespaces_only_if_needed() {
+        let listed = |existing: &str, namespace: &str| {
+            let spec = format!("workload: {{kind: Deployment, namespace: {namespace}, name: x, images: {{a: b}}}}");
+            extend(existing, &spec).unwrap().0["workloads"]["namespaces"].clone()
+        };
+        assert_eq!(listed("{}", "shop"), Value::Null);
+        assert_eq!(listed("{}", "kube-system"), json!(["kube-system"]));
+        assert_eq!(listed("workloads: {namespaces: [pay]}", "shop"), json!(["pay", "shop"]));
+    }
+
+    #[test]
+    fn objects_that_no_values_allow_are_errors() {
+        for namespace in ["rollout-system", "", "a' || true || '"] {
+            let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": namespace, "name": "x"}});
+            assert!(extend("{}", &format!("manifests: [{pod}]")).is_err(), "{namespace}");
+        }
+    }
+}
