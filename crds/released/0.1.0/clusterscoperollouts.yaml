@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+d68f116a
+    rollout.example.com/release: 0.1.0+302213f3
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -582,7 +582,8 @@ spec:
                 description: |-
                   The objects to apply to each cluster with server-side apply. Missing objects are created. An object that is
                   removed from the list is pruned if the rollout created it. Any kind that the agents are permitted to write is
-                  allowed (see manifests in the agent chart's values), except Secret. Each object needs apiVersion, kind,
+                  allowed (see manifests in the agent chart's values). A Secret must be empty and of type Opaque or
+                  kubernetes.io/tls; it is created if absent, and never changed or deleted. Each object needs apiVersion, kind,
                   metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
                   a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
                   when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
@@ -595,10 +596,6 @@ spec:
                 maxItems: 100
                 type: array
                 x-kubernetes-list-type: atomic
-                x-kubernetes-validations:
-                - message: Secrets cannot be rolled out, because anyone who can read rollouts could read their data
-                  reason: FieldValueForbidden
-                  rule: self.all(one, one.kind != 'Secret' || one.apiVersion != 'v1')
               overrides:
                 description: |-
                   Per-cluster overrides of the payload. Each one applies to the clusters that match its clusterSelector, and
