@@ -44,7 +44,7 @@ enum Check {
 type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 11] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 12] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
