@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 pub use golang::go_module;
+pub use packages::conda_package;
 pub use tool::Tool;
 
 use crate::process::{Launch, Process, tail};

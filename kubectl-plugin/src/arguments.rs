@@ -117,6 +117,21 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
         timeout: Duration,
     },
+    /// Print a rollout for a Helm chart, a Kustomize overlay or a directory of manifests
+    ///
+    /// Runs helm or kubectl from your PATH, and does not connect to the hub. The rollout has no pauses, so it checks the
+    /// health of the objects and needs no metrics.
+    #[command(after_help = "Examples:
+  # Roll out an overlay to the production clusters
+  kubectl clusterrollout render checkout -k overlays/prod -l env=prod | kubectl apply -f -
+
+  # Publish a large chart as an OCI artifact, and print a rollout that updates staging before production
+  kubectl clusterrollout render kyverno --chart kyverno/kyverno -n kyverno --stages env=staging,prod \\
+    --push oci://registry.example.com/platform/kyverno
+
+  # Replace the payload in an existing file
+  kubectl clusterrollout render checkout --chart ./chart -n shop --set image.tag=v3 --update rollout.yaml")]
+    Render(Box<RenderArguments>),
     /// Preview a rollout without applying it, and optionally back-test its gates
     #[command(after_help = "Examples:
   # Show the steps and gates of the rollout in rollout.yaml
@@ -533,6 +548,112 @@ pub(crate) struct EnrollArguments {
     /// the hub and to rollout-system in other clusters. On the hub, the controller's namespace is rejected
     #[arg(long, value_name = "NAME", value_parser = parse_dns_label)]
     pub agent_namespace: Option<String>,
+}
+
+/// Arguments of `render`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("source").required(true).args(["chart", "kustomize", "path"])))]
+#[command(group(ArgGroup::new("target").required(true).multiple(true).args(["selector", "clusters", "stages", "update"])))]
+pub(crate) struct RenderArguments {
+    /// Name of the rollout
+    #[arg(value_parser = parse_dns_label)]
+    pub name: String,
+    /// Helm chart to render: a path, REPOSITORY/NAME or a URL, as for helm template
+    #[arg(long, requires = "namespace")]
+    pub chart: Option<String>,
+    /// Kustomization directory or URL to render with kubectl kustomize
+    #[arg(short, long, value_name = "DIR")]
+    pub kustomize: Option<String>,
+    /// Manifest file, or a directory whose .yaml, .yml and .json files are read recursively
+    #[arg(long)]
+    pub path: Option<PathBuf>,
+    /// Namespace of the Helm release, and of namespaced objects that have none
+    #[arg(short, long, value_parser = parse_dns_label)]
+    pub namespace: Option<String>,
+    /// Add that Namespace to the payload
+    #[arg(long, requires = "namespace")]
+    pub create_namespace: bool,
+    /// Comma-separated cluster-scoped kinds whose CRDs are not in the payload
+    #[arg(long, value_name = "KIND[.GROUP]", value_delimiter = ',')]
+    pub cluster_scoped: Vec<String>,
+    /// Replace the payload of the rollout in this file instead of printing a new rollout. Keeps the rest of the file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["selector", "clusters", "stages", "approval_before"])]
+    pub update: Option<PathBuf>,
+    /// Set spec.forceConflicts, which takes over the fields that other field managers own on the clusters
+    #[arg(long, conflicts_with = "update")]
+    pub force_conflicts: bool,
+    /// Additional arguments for helm template or kubectl kustomize
+    #[arg(last = true, value_name = "ARGS", conflicts_with = "path")]
+    pub passthrough: Vec<String>,
+    #[command(flatten, next_help_heading = "Cluster options")]
+    pub targets: TargetOptions,
+    #[command(flatten, next_help_heading = "Helm options")]
+    pub helm: HelmOptions,
+    #[command(flatten, next_help_heading = "Artifact options")]
+    pub registry: RegistryOptions,
+}
+
+/// The clusters and stages of a rendered rollout.
+#[derive(Debug, Args)]
+pub(crate) struct TargetOptions {
+    /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY and !KEY, separated by commas
+    #[arg(short = 'l', long, value_delimiter = ',')]
+    pub selector: Vec<String>,
+    /// Comma-separated names of clusters, in update order
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_dns_label, conflicts_with_all = ["selector", "stages"])]
+    pub clusters: Vec<String>,
+    /// Select the clusters that have one of these label values, with one stage per value, such as env=staging,prod.
+    /// Without stages, the rollout updates 10%, 50% and then all of the clusters
+    #[arg(long, value_name = "KEY=VALUES", value_parser = parse_label)]
+    pub stages: Option<(String, String)>,
+    /// Comma-separated stages that wait for a manual approval
+    #[arg(long, value_name = "STAGES", value_delimiter = ',')]
+    pub approval_before: Vec<String>,
+}
+
+/// Options that `render` passes to `helm template`.
+#[derive(Debug, Args)]
+#[group(conflicts_with_all = ["kustomize", "path"])]
+pub(crate) struct HelmOptions {
+    /// Name of the release. Defaults to the name of the rollout
+    #[arg(long, value_name = "NAME")]
+    pub release_name: Option<String>,
+    /// URL of the chart repository
+    #[arg(long, value_name = "URL")]
+    pub repo: Option<String>,
+    /// Version of the chart. Defaults to the latest
+    #[arg(long)]
+    pub version: Option<String>,
+    /// Values file or URL. Can be repeated
+    #[arg(short = 'f', long, value_name = "FILE")]
+    pub values: Vec<String>,
+    /// Set a value. Can be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    /// Kubernetes version that the chart sees. Defaults to the version that Helm was built for
+    #[arg(long, value_name = "VERSION")]
+    pub kube_version: Option<String>,
+    /// Additional API versions that the chart sees, such as monitoring.coreos.com/v1. Can be repeated
+    #[arg(long, value_name = "VERSIONS")]
+    pub api_versions: Vec<String>,
+    /// Omit the chart's crds directory
+    #[arg(long)]
+    pub skip_crds: bool,
+}
+
+/// Where and how `render` publishes an artifact.
+#[derive(Debug, Args)]
+pub(crate) struct RegistryOptions {
+    /// Publish the objects as an OCI artifact, which the rollout references by digest. Uses the credentials in the
+    /// Docker configuration
+    #[arg(long, value_name = "oci://HOST/REPOSITORY[:TAG]")]
+    pub push: Option<String>,
+    /// Push over HTTP instead of HTTPS
+    #[arg(long, requires = "push")]
+    pub plain_http: bool,
+    /// PEM file with additional CA certificates for the registry
+    #[arg(long, value_name = "FILE", requires = "push", conflicts_with = "plain_http")]
+    pub ca_file: Option<PathBuf>,
 }
 
 fn parse_dns_label(text: &str) -> Result<String, String> {

@@ -11,6 +11,7 @@ pub(crate) mod history;
 pub(crate) mod permissions;
 pub(crate) mod plan;
 pub(crate) mod rebind;
+pub(crate) mod render;
 pub(crate) mod runs;
 pub(crate) mod wait;
 pub(crate) mod watch;

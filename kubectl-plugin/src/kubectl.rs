@@ -28,7 +28,9 @@ pub(crate) fn kubectl(connection: &Connection) -> Command {
 /// Runs `command` with `input` on stdin.
 pub(crate) async fn run_with_input(mut command: Command, input: &[u8]) -> Result<Output> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().context(KUBECTL_NOT_FOUND)?;
+    let program = command.as_std().get_program().to_string_lossy().into_owned();
+    let mut child =
+        command.spawn().with_context(|| format!("failed to run {program}; make sure that it is on your PATH"))?;
     let stdin = child.stdin.take();
     let write_input = async move {
         if let Some(mut stdin) = stdin {
@@ -37,7 +39,7 @@ pub(crate) async fn run_with_input(mut command: Command, input: &[u8]) -> Result
         }
     };
     let (output, ()) = tokio::join!(child.wait_with_output(), write_input);
-    output.context("failed to read kubectl output")
+    output.with_context(|| format!("failed to read the output of {program}"))
 }
 
 /// Returns stdout on success, passing any warnings through. Returns the error output on failure.

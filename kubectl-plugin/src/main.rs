@@ -10,6 +10,7 @@ mod hub;
 mod kubectl;
 mod output;
 mod port_forward;
+mod registry;
 mod time;
 
 use std::process::ExitCode;
@@ -43,6 +44,7 @@ async fn main() -> ExitCode {
 async fn run(arguments: Arguments) -> Result<ExitCode> {
     // These commands need no hub connection.
     match arguments.command {
+        Command::Render(render) => return commands::render::run(&render).await.map(|()| ExitCode::SUCCESS),
         Command::Completion => {
             print!("{}", complete::KUBECTL_SCRIPT);
             return Ok(ExitCode::SUCCESS);
@@ -107,7 +109,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Resume { name, reason: Some(reason), wait } => {
             return action::run(&hub, &name, ActionRequest::Resume, &reason, wait).await;
         }
-        Command::Completion | Command::Complete { .. } | Command::Permissions(_) => {}
+        Command::Completion | Command::Complete { .. } | Command::Permissions(_) | Command::Render(_) => {}
         Command::Resume { name, reason: None, wait: _ } => println!("{}", pause::resume(&hub, &name).await?),
     }
     Ok(ExitCode::SUCCESS)

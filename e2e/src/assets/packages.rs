@@ -67,6 +67,12 @@ pub(super) fn package_names(tools: &[Tool]) -> Vec<String> {
     package_names
 }
 
+/// Extracts a conda-forge package, such as `flux=2.8.8`, into `target` and returns the directory of its binaries.
+pub async fn conda_package(package: &str, target: &Path) -> Result<PathBuf> {
+    let client = Registry::CondaForge.package_manager().context("micromamba, mamba or conda must be on the PATH")?;
+    unpack_conda_forge(client, &[package], target).await
+}
+
 /// Extracts Debian packages and returns the directory that contains their binaries.
 async fn unpack_debian(package_manager: &str, packages: &[&str], target: &Path) -> Result<PathBuf> {
     let download = [&["download"], packages].concat();

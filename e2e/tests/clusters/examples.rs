@@ -78,6 +78,7 @@ const DEPENDENCY: &str = "example-dependency";
 fn read_files(dir: &str) -> BTreeMap<String, String> {
     let entries = std::fs::read_dir(repository().join(dir)).unwrap().map(Result::unwrap);
     entries
+        .filter(|entry| entry.path().is_file())
         .map(|entry| (entry.file_name().into_string().unwrap(), std::fs::read_to_string(entry.path()).unwrap()))
         .collect()
 }
@@ -86,7 +87,9 @@ fn read_files(dir: &str) -> BTreeMap<String, String> {
 fn every_example_is_tested_and_indexed() {
     let mut examples = read_files("examples");
     let index = examples.remove("README.md").unwrap();
-    let tested: BTreeSet<_> = WITHOUT_PROMETHEUS.iter().chain(&WITH_PROMETHEUS).map(|(file, _)| *file).collect();
+    let mut tested: BTreeSet<_> = WITHOUT_PROMETHEUS.iter().chain(&WITH_PROMETHEUS).map(|(file, _)| *file).collect();
+    // `render.rs` generates and applies this one.
+    tested.insert("helm.yaml");
     assert_eq!(examples.keys().map(String::as_str).collect::<BTreeSet<_>>(), tested);
     for file in tested {
         assert!(index.contains(&format!("({file})")), "examples/README.md does not link to {file}");

@@ -57,6 +57,7 @@ mod recovery;
 mod recreation;
 mod released;
 mod releases;
+mod render;
 mod rollback;
 mod secrets;
 mod stages;

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use e2e::assets::{Assets, Tool};
+use e2e::binaries::ProductBinaries;
+use e2e::progress::Progress;
 use tokio::process::Command;
 
 /// Returns the `sh` code blocks of a Markdown page.
@@ -35,6 +38,15 @@ impl Shell {
         path.push(":");
         path.push(std::env::var_os("PATH").unwrap_or_default());
         Self { dir: dir.to_owned(), variables: vec![("PATH", path)] }
+    }
+
+    /// Creates a shell with kubectl, the plugin and Helm. Its home is `dir`, so it has no kubeconfig or credentials.
+    pub async fn with_tools(dir: &Path) -> Self {
+        let assets = Assets::ensure(&Tool::CLUSTERS, &Progress::stderr()).await.unwrap();
+        let plugin = ProductBinaries::ensure(dir, &Progress::stderr()).await.unwrap().plugin;
+        let executables = [&plugin, assets.path(Tool::Kubectl), assets.path(Tool::Helm)];
+        let shell = Self::new(dir, &executables.map(|binary| binary.parent().unwrap()));
+        shell.with_env("HOME", dir).with_env("KUBECONFIG", "").with_env("DOCKER_CONFIG", "")
     }
 
     /// Returns a copy of the shell with an additional environment variable.

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crds::{CA_BUNDLE_KEY, EnrollRequest, HUB_KEY, IssuedCertificate, TOKEN_KEY};
-use e2e::assets::Tool;
 use e2e::binaries::ProductBinaries;
 use e2e::capacity::{self, Reservation};
 use e2e::control_plane::{ControlPlane, Role};
@@ -19,7 +18,7 @@ use serde_json::Value;
 
 use super::docs::Shell;
 use super::memory::MemoryGuard;
-use super::{assets, eventually, rollout};
+use super::{eventually, rollout};
 
 pub const SYSTEM: &str = "rollout-system";
 /// Names of two members.
@@ -88,16 +87,13 @@ impl InstalledFleet {
     /// Returns a user's shell with kubectl, the plugin, Helm, the `deploy` directory and one context per cluster. The
     /// hub is the current context.
     pub async fn shell(&self) -> Shell {
-        let assets = assets().await;
-        let plugin = self.binaries().await.plugin;
-        let executables = [&plugin, assets.path(Tool::Kubectl), assets.path(Tool::Helm)];
         let kubeconfigs = [&self.hub].into_iter().chain(&self.members).map(ControlPlane::kubeconfig);
         if !self.dir().join("deploy").exists() {
             std::os::unix::fs::symlink(e2e::repository().join("deploy"), self.dir().join("deploy")).unwrap();
         }
-        Shell::new(self.dir(), &executables.map(|binary| binary.parent().unwrap()))
+        Shell::with_tools(self.dir())
+            .await
             .with_env("KUBECONFIG", std::env::join_paths(kubeconfigs).unwrap())
-            .with_env("HOME", self.dir())
             .with_env("REGISTRY", "registry.example.com")
             .with_env("CHART", "deploy/charts/rollout-hub")
     }

@@ -1,0 +1,128 @@
+//! Tests `render` with the real Helm and kubectl. Only the test of the guide has a hub.
+
+use e2e::harness::TestDir;
+use e2e::repository;
+use serde_json::{Value, json};
+
+use crate::common::docs::{Shell, shell_blocks};
+use crate::common::{EAST, WEST, assert_contains_all, delete_and_withdraw, kubectl_on, label_member, shared};
+
+const RENDER_CHART: &str = "kubectl-clusterrollout render web --chart chart -n shop -l env=prod";
+/// Prints the objects on stdin as kubectl understands them.
+const TO_JSON: &str = "kubectl patch --local --type=merge --patch={} -o json -f -";
+
+/// Returns a shell without a kubeconfig, in a directory with an empty chart and the given files.
+async fn shell_with_files(files: &[(&str, &str)]) -> (TestDir, Shell) {
+    let dir = TestDir::new("render").unwrap();
+    for (name, text) in files.iter().chain(&[("chart/Chart.yaml", "{apiVersion: v2, name: web, version: 1.0.0}")]) {
+        let path = dir.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+    }
+    let shell = Shell::with_tools(dir.path()).await;
+    (dir, shell)
+}
+
+async fn render_spec(shell: &Shell, command: &str) -> Value {
+    let output = shell.run(&format!("{command} 2>stderr | {TO_JSON} || cat stderr")).await;
+    serde_json::from_str::<Value>(&output).expect(&output)["spec"].take()
+}
+
+fn object_names(spec: &Value) -> Vec<String> {
+    let manifests = spec["manifests"].as_array().unwrap().iter();
+    manifests.map(|manifest| crds::Manifest(manifest.clone()).object().to_string()).collect()
+}
+
+fn config_map(name: &str) -> String {
+    format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n")
+}
+
+#[test]
+fn guide_installs_and_upgrades_a_chart() {
+    shared::TWO.run(async |playground| {
+        let (dir, shell) = shell_with_files(&[]).await;
+        let shell = shell.with_env("KUBECONFIG", playground.hub().kubeconfig());
+        std::os::unix::fs::symlink(repository().join("examples"), dir.path().join("examples")).unwrap();
+        let guide = std::fs::read_to_string(repository().join("docs/guides/helm-and-kustomize.md")).unwrap();
+        let blocks = shell_blocks(&guide);
+        label_member(playground, EAST, "env=staging").await;
+        shell.run(blocks[0]).await;
+        shell.run("diff rollout.yaml examples/helm.yaml").await;
+        shell.run(blocks[1]).await;
+        label_member(playground, EAST, "env=prod").await;
+        for member in [EAST, WEST] {
+            let get = ["get", "-n", "shop", "deployment/greeter", "-o=jsonpath={..image}"];
+            assert_eq!(kubectl_on(playground, member, &get).await, "registry.example.com/greeter:v2");
+        }
+        delete_and_withdraw(playground, "greeter").await;
+        for member in [EAST, WEST] {
+            kubectl_on(playground, member, &["delete", "-n", "shop", "deployment/greeter"]).await;
+        }
+    });
+}
+
+#[tokio::test]
+async fn chart_gets_its_options_and_loses_hooks_that_never_run() {
+    let settings = config_map("{{ .Release.Name }}")
+        + r#"data: {text: '{{ .Values.a }} {{ .Values.b }} {{ .Capabilities.KubeVersion }} {{ .Capabilities.APIVersions.Has "x/v1" }} {{ .Release.IsUpgrade }}'}"#;
+    let test = config_map("test-{{ randNumeric 9 }}") + "  annotations: {helm.sh/hook: test}";
+    let crd = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {name: xs}";
+    let files = [
+        ("chart/crds/x.yaml", crd),
+        ("chart/templates/settings.yaml", &settings),
+        ("chart/templates/test.yaml", &test),
+        ("values.yaml", "a: 1"),
+    ];
+    let (_dir, shell) = shell_with_files(&files).await;
+    let options = "--create-namespace --release-name old -f values.yaml --set b=2 --kube-version v1.30.1 \
+                   --api-versions x/v1 -- --is-upgrade";
+    let spec = render_spec(&shell, &format!("{RENDER_CHART} {options}")).await;
+    assert_eq!(object_names(&spec), ["Namespace shop", "CustomResourceDefinition xs", "ConfigMap shop/old"]);
+    assert_eq!(spec["manifests"][2]["data"]["text"], "1 2 v1.30.1 true true");
+    shell.run("grep 'Omitted ConfigMap test-' stderr").await;
+}
+
+#[tokio::test]
+async fn unstable_output_and_secret_data_are_refused_without_printing_values() {
+    let secret = config_map("login").replace("ConfigMap", "Secret") + "stringData: {key: 'hunter{{ randAlpha 9 }}'}";
+    let stamp = config_map("stamp") + "data: {at: '{{ now | unixEpoch }}'}";
+    let (_dir, shell) = shell_with_files(&[("chart/templates/all.yaml", &format!("{secret}\n---\n{stamp}"))]).await;
+    let output = shell.run(&format!("! {RENDER_CHART}")).await;
+    assert_contains_all(
+        &output,
+        &["Secret login", ".stringData.key", "External Secrets", "ConfigMap stamp", ".data.at"],
+    );
+    assert!(!output.contains("hunter"), "{output}");
+}
+
+#[tokio::test]
+async fn overlays_and_directories_are_rendered() {
+    let files = [
+        ("overlay/kustomization.yaml", "{namespace: shop, namePrefix: eu-, resources: [a.yaml]}"),
+        ("overlay/a.yaml", &config_map("a")),
+        ("plain/b.yaml", &config_map("b")),
+        ("plain/a/a.yml", &config_map("a")),
+        ("plain/README.md", "Not a manifest"),
+        ("plain/.github/ci.yaml", "on: push"),
+    ];
+    let (_dir, shell) = shell_with_files(&files).await;
+    let render = "kubectl-clusterrollout render web --clusters b,a";
+    assert_eq!(object_names(&render_spec(&shell, &format!("{render} -k overlay")).await), ["ConfigMap shop/eu-a"]);
+    let spec = render_spec(&shell, &format!("{render} --path plain -n web")).await;
+    assert_eq!(object_names(&spec), ["ConfigMap web/a", "ConfigMap web/b"]);
+    assert_eq!(spec["targetClusters"], json!(["b", "a"]));
+    assert_contains_all(&shell.run(&format!("! {render} --path overlay")).await, &["--kustomize"]);
+}
+
+#[tokio::test]
+async fn kubectl_reads_the_output_like_the_input() {
+    let strings = "on|yes|N|0644|1_000|=|<<|~|null||1e3|0x1F|1:30|2027-01-01|.inf|a: b|a #b|a:|- a|a\nb|a\n|a\n\n| a\nb|\n|\
+                   a\n---\n\tb\n\n# c\n|a\r\nb|a \n b|é\u{1f680}\nb|\"\\";
+    let data: Value = strings.split('|').map(|text| (text, text)).collect();
+    let others = r#"[0644, yes, 1_000, 0.5, null, {}, [], [[1, 2], [{a: [b]}]], "a\nb", "\u0085\u2028\u007f\e\n"]"#;
+    let object = format!("{}  namespace: shop\ndata: {data}\nothers: {others}\n", config_map("a"));
+    let (_dir, shell) = shell_with_files(&[("object.yaml", &object)]).await;
+    let expected: Value = serde_json::from_str(&shell.run(&format!("{TO_JSON} < object.yaml")).await).unwrap();
+    let spec = render_spec(&shell, "kubectl-clusterrollout render web --path object.yaml -l env").await;
+    assert_eq!(spec["manifests"][0], expected);
+}

@@ -1,0 +1,3 @@
+image:
+  repository: registry.example.com/greeter
+  tag: v1

@@ -1,0 +1,40 @@
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata:
+  name: greeter
+spec:
+  clusterSelector:
+    matchExpressions:
+    - key: env
+      operator: In
+      values:
+      - staging
+      - prod
+  rolloutStrategy:
+    stages:
+    - clusterSelector:
+        matchLabels:
+          env: staging
+      name: staging
+    - clusterSelector:
+        matchLabels:
+          env: prod
+      name: prod
+  manifests:
+  - apiVersion: apps/v1
+    kind: Deployment
+    metadata:
+      name: greeter
+      namespace: shop
+    spec:
+      selector:
+        matchLabels:
+          app: greeter
+      template:
+        metadata:
+          labels:
+            app: greeter
+        spec:
+          containers:
+          - image: registry.example.com/greeter:v1
+            name: app

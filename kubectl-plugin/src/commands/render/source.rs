@@ -1,0 +1,120 @@
+//! Obtains manifests from Helm, Kustomize or files.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use crds::Manifest;
+use tokio::process::Command;
+
+use crate::arguments::{HelmOptions, RenderArguments};
+
+/// Files that mark a directory as the input of a tool, and the flag that runs the tool.
+const MARKER_FILES: [(&str, &str); 4] = [
+    ("Chart.yaml", "--chart"),
+    ("kustomization.yaml", "--kustomize"),
+    ("kustomization.yml", "--kustomize"),
+    ("Kustomization", "--kustomize"),
+];
+
+/// Returns the objects of two independent renders.
+pub(super) async fn render_twice(arguments: &RenderArguments) -> Result<[Vec<Manifest>; 2]> {
+    if let Some(path) = &arguments.path {
+        let manifests = read_path(path)?;
+        return Ok([manifests.clone(), manifests]);
+    }
+    let mut command = Command::new(if arguments.chart.is_some() { "helm" } else { "kubectl" });
+    match &arguments.chart {
+        Some(chart) => command.args(helm_arguments(chart, arguments)?),
+        None => command.arg("kustomize").args(&arguments.kustomize),
+    };
+    command.args(&arguments.passthrough).stdin(Stdio::null()).kill_on_drop(true);
+    let (first, warnings) = run_tool(&mut command).await?;
+    eprint!("{warnings}");
+    // A template that prints the time in seconds would give the same output twice within one second.
+    let elapsed = u64::from(jiff::Timestamp::now().subsec_millisecond().unsigned_abs());
+    tokio::time::sleep(Duration::from_millis(1000 - elapsed)).await;
+    Ok([first, run_tool(&mut command).await?.0])
+}
+
+fn helm_arguments(chart: &str, arguments: &RenderArguments) -> Result<Vec<String>> {
+    let HelmOptions { release_name, repo, version, values, set, kube_version, api_versions, skip_crds } =
+        &arguments.helm;
+    for file in values {
+        let is_stream = file == "-" || std::fs::metadata(file).is_ok_and(|metadata| !metadata.is_file());
+        ensure!(!is_stream, "--values {file} must be a regular file or a URL, because the chart is rendered twice");
+    }
+    let release = release_name.as_ref().unwrap_or(&arguments.name);
+    let mut words = vec!["template".to_owned(), release.clone(), chart.to_owned()];
+    words.push(format!("--include-crds={}", !skip_crds));
+    for (flag, values) in [
+        ("namespace", arguments.namespace.as_slice()),
+        ("repo", repo.as_slice()),
+        ("version", version.as_slice()),
+        ("kube-version", kube_version.as_slice()),
+        ("api-versions", api_versions.as_slice()),
+        ("values", values.as_slice()),
+        ("set", set.as_slice()),
+    ] {
+        words.extend(values.iter().map(|value| format!("--{flag}={value}")));
+    }
+    Ok(words)
+}
+
+/// Returns the objects that a command prints, and its warnings. There is no timeout, as when the user runs the tool.
+async fn run_tool(command: &mut Command) -> Result<(Vec<Manifest>, String)> {
+    let tool = command.as_std().get_program().to_string_lossy().into_owned();
+    let output = command.output().await;
+    let output = output.with_context(|| format!("failed to run {tool}; make sure that it is on your PATH"))?;
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{tool} failed: {}", stderr.trim());
+    let parse = || parse_text(skip_progress(std::str::from_utf8(&output.stdout)?));
+    Ok((parse().with_context(|| format!("failed to parse the output of {tool}"))?, stderr))
+}
+
+/// Skips the download progress that Helm can print to stdout before the first document.
+fn skip_progress(output: &str) -> &str {
+    match output.split_once("\n---\n") {
+        Some((head, documents)) if !head.contains("apiVersion") && !head.starts_with("---") => documents,
+        _ => output,
+    }
+}
+
+fn parse_text(text: &str) -> Result<Vec<Manifest>> {
+    Ok(oci_artifact::parse_manifests(text).collect::<Result<_, _>>()?)
+}
+
+/// Reads a file, or a directory in name order. Skips hidden entries, such as `.github`.
+fn read_path(path: &Path) -> Result<Vec<Manifest>> {
+    let context = || format!("failed to read {}", path.display());
+    if !path.is_dir() {
+        return parse_text(&std::fs::read_to_string(path).with_context(context)?).with_context(context);
+    }
+    if let Some((file, flag)) = MARKER_FILES.iter().find(|(file, _)| path.join(file).is_file()) {
+        bail!("{} contains {file}; render it with {flag} instead of --path", path.display());
+    }
+    let mut entries: Vec<_> = path.read_dir().and_then(Iterator::collect).with_context(context)?;
+    entries.retain(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    entries.sort_by_key(std::fs::DirEntry::file_name);
+    let mut manifests = Vec::new();
+    for path in entries.iter().map(std::fs::DirEntry::path) {
+        let extension = path.extension().and_then(|extension| extension.to_str());
+        if path.is_dir() || matches!(extension, Some("yaml" | "yml" | "json")) {
+            manifests.extend(read_path(&path)?);
+        }
+    }
+    Ok(manifests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_progress_is_skipped() {
+        let documents = "apiVersion: v1\n---\napiVersion: v1\n";
+        assert_eq!(skip_progress(documents), documents);
+        assert_eq!(skip_progress(&format!("Pulled: chart:1\nDigest: sha256:0\n---\n{documents}")), documents);
+    }
+}

@@ -1,0 +1,145 @@
+//! Checks rendered objects before they are printed or pushed. No message contains the value of a field.
+
+use anyhow::{Result, bail, ensure};
+use crds::{BundleError, Manifest, ManifestBundle};
+use serde_json::Value;
+
+/// The hub's limits on `spec.manifests`: objects, bytes of JSON, and bytes of memory when parsed.
+const MAX_INLINE_OBJECTS: usize = 100;
+const MAX_INLINE_BYTES: usize = 192 * 1024;
+const MAX_INLINE_PARSED_BYTES: usize = 8 * 1024 * 1024;
+/// `kubectl apply` copies the rollout into an annotation. All annotations share 256 KiB, of which this leaves 4 KiB.
+const MAX_LAST_APPLIED_BYTES: usize = 252 * 1024;
+
+/// Checks that two renders are equal, and that their objects can be published. Reports all problems at once.
+pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest]) -> Result<()> {
+    ensure!(!manifests.is_empty(), "the input has no objects to apply");
+    let mut problems = describe_differences(manifests, repeated);
+    if !problems.is_empty() {
+        problems.push(
+            "Every render would start a new run. Set the values that replace random strings, timestamps and generated \
+             certificates."
+                .to_owned(),
+        );
+    }
+    for manifest in manifests {
+        let object = manifest.object();
+        if [&object.api_version, &object.kind, &object.name].iter().any(|part| part.is_empty()) {
+            problems.push(format!("object \"{object}\" must have apiVersion, kind and metadata.name"));
+        }
+        problems.extend(manifest.check_secret().err().map(|error| format!("{object}: {error}")));
+    }
+    ensure!(problems.is_empty(), problems.join("\n"));
+    Ok(())
+}
+
+fn describe_differences(first: &[Manifest], second: &[Manifest]) -> Vec<String> {
+    let mut differences = Vec::new();
+    for index in 0..first.len().max(second.len()) {
+        match (first.get(index), second.get(index)) {
+            (Some(one), Some(other)) if one.object() == other.object() => {
+                let field = find_difference(&one.0, &other.0);
+                differences
+                    .extend(field.map(|field| format!("{} differs between two renders at {field}", one.object())));
+            }
+            // All later objects may have shifted, so comparing them would only add noise.
+            (one, other) => {
+                let [one, other] =
+                    [one, other].map(|manifest| manifest.map_or("nothing".to_owned(), |it| it.object().to_string()));
+                differences.push(format!("the first render has {one} where the second has {other}"));
+                break;
+            }
+        }
+    }
+    differences
+}
+
+/// Returns the path of the first field that differs, such as `.webhooks[0].clientConfig.caBundle`.
+fn find_difference(one: &Value, other: &Value) -> Option<String> {
+    let nested = match (one, other) {
+        _ if one == other => return None,
+        (Value::Object(fields), Value::Object(others)) => {
+            let mut keys = fields.keys().chain(others.keys());
+            keys.find_map(|key| Some(format!(".{key}{}", find_difference(&one[key], &other[key])?)))
+        }
+        (Value::Array(items), Value::Array(_)) => (0..items.len())
+            .find_map(|index| Some(format!("[{index}]{}", find_difference(&one[index], &other[index])?))),
+        _ => None,
+    };
+    Some(nested.unwrap_or_default())
+}
+
+/// Removes exact copies, such as a CRD that two subcharts include. Fails if an object has two different manifests.
+pub(super) fn remove_duplicates(manifests: Vec<Manifest>) -> Result<Vec<Manifest>> {
+    let mut unique: Vec<(crds::ObjectRef, Manifest)> = Vec::new();
+    for manifest in manifests {
+        let object = manifest.object();
+        let Some((_, earlier)) = unique.iter().find(|(earlier, _)| earlier.is_same(&object)) else {
+            unique.push((object, manifest));
+            continue;
+        };
+        if let Some(field) = find_difference(&earlier.0, &manifest.0) {
+            bail!("{object} has two manifests that differ at {field}; remove or rename one");
+        }
+    }
+    Ok(unique.into_iter().map(|(_, manifest)| manifest).collect())
+}
+
+/// Checks the limits that the hub applies to an artifact.
+pub(super) fn check_artifact_size(manifests: &[Manifest]) -> Result<(), BundleError> {
+    ManifestBundle::build(manifests.iter().cloned().map(Ok)).map(drop)
+}
+
+/// Checks that the hub accepts the manifests inline in `rollout`, even from a client-side `kubectl apply`.
+pub(super) fn check_inline_size(manifests: &[Manifest], rollout: &Value) -> Result<()> {
+    let json = serde_json::to_string(manifests)?;
+    // kubectl escapes each of these characters with six bytes.
+    let escaped_size = |json: &str| json.len() + 5 * json.matches(['<', '>', '&']).count();
+    let excess = if manifests.len() > MAX_INLINE_OBJECTS {
+        format!("{} objects, maximum {MAX_INLINE_OBJECTS}", manifests.len())
+    } else if json.len() > MAX_INLINE_BYTES {
+        format!("{} KiB as JSON, maximum {} KiB", json.len().div_ceil(1024), MAX_INLINE_BYTES / 1024)
+    } else if crds::parsed_size(json.as_bytes()) > MAX_INLINE_PARSED_BYTES {
+        "more than 8 MiB of memory when parsed".to_owned()
+    } else if escaped_size(&json) + escaped_size(&rollout.to_string()) > MAX_LAST_APPLIED_BYTES {
+        "it does not fit in the last-applied-configuration annotation of kubectl apply".to_owned()
+    } else {
+        return Ok(());
+    };
+    bail!("the payload is too large for inline manifests ({excess}). Publish it with --push oci://HOST/REPOSITORY")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn config_map(name: &str, text: &str) -> Manifest {
+        Manifest(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"text": text}}))
+    }
+
+    #[test]
+    fn differences_name_the_object_and_field() {
+        let differences = describe_differences(&[config_map("a", "1")], &[config_map("a", "2"), config_map("b", "")]);
+        let expected = [
+            "ConfigMap a differs between two renders at .data.text",
+            "the first render has nothing where the second has ConfigMap b",
+        ];
+        assert_eq!(differences, expected);
+    }
+
+    #[test]
+    fn only_exact_copies_are_merged() {
+        assert_eq!(remove_duplicates(vec![config_map("a", "1"); 2]).unwrap().len(), 1);
+        assert!(remove_duplicates(vec![config_map("a", "1"), config_map("a", "2")]).is_err());
+    }
+
+    #[test]
+    fn inline_size_includes_the_escapes_of_kubectl() {
+        let fits = |text: &str, count| check_inline_size(&[config_map("a", &text.repeat(count))], &json!({})).is_ok();
+        assert!(fits("x", 190 * 1024));
+        assert!(!fits("x", 192 * 1024));
+        assert!(!fits("<", 43 * 1024));
+    }
+}
