@@ -12,6 +12,7 @@ use super::enroll::{grant_permissions, installation::Installation};
 use crate::arguments::{Connection, PermissionsArguments};
 use crate::kubectl::kubectl;
 use crate::output::sanitize_line;
+use crate::registry::configure_registry;
 
 pub(crate) async fn run(connection: &Connection, arguments: &PermissionsArguments) -> Result<()> {
     let PermissionsArguments { member_context, member_kubeconfig, .. } = arguments;
@@ -79,11 +80,8 @@ async fn add_file(requirements: &mut Requirements, file: &str, arguments: &Permi
         }
         requirements.add_spec(&spec)?;
         if let Some(artifact) = &spec.artifact {
-            let registry = oci_artifact::Registry {
-                credentials: None,
-                plain_http: arguments.plain_http,
-                ca: arguments.ca_file.as_ref().map(std::fs::read).transpose()?,
-            };
+            let registry =
+                configure_registry(&artifact.url, arguments.plain_http, arguments.ca_file.as_deref()).await?;
             let layer = registry.pull(&artifact.url, &artifact.digest).await;
             let bundle = oci_artifact::unpack(&layer.with_context(|| format!("failed to pull {artifact}"))?)?;
             for manifest in bundle.manifests() {

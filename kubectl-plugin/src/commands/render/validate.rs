@@ -71,10 +71,13 @@ fn find_difference(one: &Value, other: &Value) -> Option<String> {
 
 /// Removes exact copies, such as a CRD that two subcharts include. Fails if an object has two different manifests.
 pub(super) fn remove_duplicates(manifests: Vec<Manifest>) -> Result<Vec<Manifest>> {
+    // Hooks with different events may share a name.
+    let events = |manifest: &Manifest| manifest.hook().map(|hook| hook.events);
     let mut unique: Vec<(crds::ObjectRef, Manifest)> = Vec::new();
     for manifest in manifests {
         let object = manifest.object();
-        let Some((_, earlier)) = unique.iter().find(|(earlier, _)| earlier.is_same(&object)) else {
+        let mut namesakes = unique.iter().filter(|(earlier, _)| earlier.is_same(&object));
+        let Some((_, earlier)) = namesakes.find(|(_, earlier)| events(earlier) == events(&manifest)) else {
             unique.push((object, manifest));
             continue;
         };
