@@ -2,6 +2,7 @@
 //! queue, the pool for CPU-bound work, PromQL validation, and the store's keys and records.
 
 pub(crate) mod backoff;
+pub(crate) mod bundles;
 pub(crate) mod clock;
 pub(crate) mod event_queue;
 pub(crate) mod fair_pool;

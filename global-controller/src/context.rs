@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::analysis::{Measurer, MemberQueries, Sources};
 use crate::cache::Caches;
+use crate::cache::hub::artifacts::ArtifactPuller;
 use crate::cache::incidents::Incidents;
 use crate::common::clock;
 use crate::common::event_queue::EventQueue;
@@ -41,6 +42,8 @@ pub(crate) struct Context {
     pub events: EventQueue,
     /// The stored payloads, for streams, webhooks and the dashboard.
     pub payloads: Arc<PayloadCache>,
+    /// Pulls artifacts from registries.
+    pub artifacts: Arc<ArtifactPuller>,
 }
 
 impl Context {
@@ -52,11 +55,13 @@ impl Context {
         events: EventQueue,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let sources = Sources::new(&settings.sources, secrets, metrics.queries.clone());
+        let sources = Sources::new(&settings.sources, secrets.clone(), metrics.queries.clone());
         sources.set_allowed_origins(&settings.gates.allowed_origins);
         let incidents = Incidents::new(&metrics, events.clone(), store.leadership());
+        let caches = Arc::new(Caches::new(hub_member, settings, incidents));
         Self {
-            caches: Arc::new(Caches::new(hub_member, settings, incidents)),
+            artifacts: Arc::new(ArtifactPuller::new(Arc::clone(&caches.settings), secrets)),
+            caches,
             sources: Arc::new(sources),
             member_queries: Arc::new(MemberQueries::new(format!("{id}-{}", clock::now_millis()))),
             payloads: Arc::new(PayloadCache::new(store.clone())),

@@ -191,7 +191,7 @@ impl Revision {
                 push_images(&mut text, images);
                 text
             }
-            // `artifact` is excluded, so that publishing the same manifests again does not start a run.
+            // The hash covers the digest of an artifact.
             Content::Manifests(Manifests { objects: _, hash, artifact: _ }) => format!("manifests\n{hash}\n"),
             // `location` is excluded because the placeholder in the name already distinguishes objects on the hub.
             // Serializing plain data cannot fail.
@@ -228,7 +228,7 @@ pub struct FullPayload {
     /// The payload, including overrides but without the manifests.
     #[serde(flatten)]
     pub payload: Payload,
-    /// The manifests. Empty for an image payload, or if they are no longer available.
+    /// The inline manifests. Empty for other payloads, or if they are no longer available.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub manifests: Vec<Manifest>,
 }
@@ -236,7 +236,7 @@ pub struct FullPayload {
 impl FullPayload {
     /// Returns true if no manifests of the payload are missing.
     pub fn is_complete(&self) -> bool {
-        self.payload.manifests().is_none() || !self.manifests.is_empty()
+        self.payload.manifests().is_none() || self.payload.artifact().is_some() || !self.manifests.is_empty()
     }
 }
 

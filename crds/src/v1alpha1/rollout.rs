@@ -76,7 +76,7 @@ pub struct ClusterScopeRolloutSpec {
     pub manifests: Vec<Manifest>,
     /// An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
     /// clusterrollout render --push or with flux push artifact. The objects are treated like those in manifests. Only
-    /// the hub reads the registry, and a rollback never does. A digest with different objects starts a new run. Mutually
+    /// the hub reads the registry, and a rollback never does. Changing the digest starts a new run. Mutually
     /// exclusive with workload and manifests. 1 to 1000 objects, at most 8 MiB as JSON and 4 MiB compressed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Artifact>,
@@ -377,7 +377,7 @@ impl Payload {
     pub fn from_spec(spec: &ClusterScopeRolloutSpec) -> Option<Self> {
         let content = match &spec.workload {
             Some(workload) => workload.content(),
-            None if spec.manifests.is_empty() => return None,
+            None if spec.manifests.is_empty() => Content::Manifests(Manifests::of_artifact(spec.artifact.as_ref()?)),
             None => Content::Manifests(Manifests::of(&spec.manifests)),
         };
         let health_check_exprs = match &content {

@@ -100,7 +100,7 @@ pub use recovery::is_recovering;
 pub use status::alerts::{Alert, alerts};
 pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
 pub use status::{ConditionSummary, Summary, summarize};
-pub use validate::validate;
+pub use validate::{validate, validate_with_artifact};
 
 /// Milliseconds since the Unix epoch.
 pub type Millis = i64;

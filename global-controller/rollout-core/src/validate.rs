@@ -5,6 +5,7 @@
 
 mod analysis;
 mod manifests;
+mod objects;
 mod overrides;
 mod pipeline;
 mod workload;
@@ -13,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use crds::{
-    ClusterScopeRollout, ClusterSelector, IntOrPercent, OnDrift, RolloutStrategy, SelectorOperator, WaveOrder,
-    is_dns_label, millis_from_time, truncate_middle,
+    ClusterScopeRollout, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift, RolloutStrategy,
+    SelectorOperator, WaveOrder, is_dns_label, millis_from_time, truncate_middle,
 };
 
 use crate::{FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout};
@@ -39,7 +40,17 @@ const MAX_PROBLEMS: usize = 64;
 const MAX_PROBLEM_CHARS: usize = 512;
 
 /// Validates a `ClusterScopeRollout`. On failure, returns up to 64 problems rather than only the first.
+///
+/// The payload of an artifact has no objects yet, so decisions need the result of [`validate_with_artifact`].
 pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
+    validate_with_artifact(object, None)
+}
+
+/// Like [`validate`], and also validates `bundle` as the content of `spec.artifact`.
+pub fn validate_with_artifact(
+    object: &ClusterScopeRollout,
+    bundle: Option<&ManifestBundle>,
+) -> Result<Rollout, Vec<Problem>> {
     let mut problems = Problems::default();
     let spec = &object.spec;
     let name = object.metadata.name.clone().unwrap_or_default();
@@ -75,10 +86,17 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
     if let Some(workload) = &spec.workload {
         workload::check_workload(workload, &mut problems);
     }
-    let manifests_size = manifests::check_manifests(&spec.manifests, &mut problems);
+
     let has_workload_and_manifests = spec.workload.is_some() && !spec.manifests.is_empty();
     problems.require(!has_workload_and_manifests, "spec.manifests", "and spec.workload", "are mutually exclusive");
-    overrides::check_overrides(spec, manifests_size, &mut problems);
+    let is_exclusive = spec.artifact.is_none() || (spec.workload.is_none() && spec.manifests.is_empty());
+    problems.require(is_exclusive, "spec.artifact", "and spec.workload or spec.manifests", "are mutually exclusive");
+    let overrides = overrides::check_overrides(spec, &mut problems);
+    let summary = objects::check_objects(spec, bundle, overrides, &mut problems);
+    let mut payload = crds::Payload::from_spec(spec);
+    if let Some(crds::Payload { content: Content::Manifests(manifests), .. }) = &mut payload {
+        manifests.objects = summary.objects.into();
+    }
     let window_seconds = problems.check_seconds("spec.rollback.window", spec.rollback.window.unwrap_or_default().0);
     let depends_on: Vec<String> = spec.depends_on.iter().map(|dependency| dependency.name.clone()).collect();
     problems.check_count("spec.dependsOn", depends_on.len(), 0..=MAX_DEPENDENCIES, "must list at most 16 rollouts");
@@ -87,8 +105,8 @@ pub fn validate(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
         uid,
         generation: object.metadata.generation.unwrap_or_default(),
         created_at: object.metadata.creation_timestamp.as_ref().map_or(0, millis_from_time),
-        payload: crds::Payload::from_spec(spec).map(Payload::new),
-        hooks: manifests::hooks(&spec.manifests),
+        payload: payload.map(Payload::new),
+        hooks: summary.hooks,
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
         pipeline,

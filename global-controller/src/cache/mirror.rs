@@ -113,6 +113,8 @@ pub(crate) struct Mirror {
     /// The latest enrollment of each enrolled member.
     enrollments: BTreeMap<String, EnrollmentRecord>,
     claims: ClaimIndex,
+    /// The keys of the stored artifacts. Their values are read on demand.
+    artifact_keys: BTreeSet<String>,
     /// The previous states that deleted rollouts left.
     pub retained: RetainedStates,
     /// Samples by rollout UID.
@@ -244,6 +246,12 @@ impl Mirror {
         &self.claims
     }
 
+    /// Returns the keys of a rollout's stored artifacts.
+    pub fn artifact_keys(&self, uid: &str) -> Vec<String> {
+        let prefix = crate::common::keys::artifacts_of(uid);
+        self.artifact_keys.range(prefix.clone()..).take_while(|key| key.starts_with(&prefix)).cloned().collect()
+    }
+
     /// Returns the samples of a rollout.
     pub fn samples(&self, uid: &str) -> Samples {
         self.samples.get(uid).cloned().unwrap_or_default()
@@ -297,6 +305,7 @@ impl Mirror {
                 }
                 rollout_changed(uid)
             }
+            Some(Key::ArtifactChunk) => self.apply_artifact_chunk(key, value),
             Some(Key::Member { uid, member }) => {
                 if let Some(stored) = self.rollouts.get_mut(uid) {
                     let mut record = decode_value(key, value);
@@ -361,6 +370,12 @@ impl Mirror {
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
         }
+    }
+
+    fn apply_artifact_chunk(&mut self, key: &str, value: Option<&[u8]>) -> Vec<Notification> {
+        self.artifact_keys.remove(key);
+        self.artifact_keys.extend(value.map(|_| key.to_owned()));
+        Vec::new()
     }
 
     fn apply_hub_record(&mut self, key: &str, value: Option<&[u8]>, revision: u64) -> Vec<Notification> {

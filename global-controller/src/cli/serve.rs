@@ -202,6 +202,8 @@ pub async fn serve(
         metrics.hub_watch_failures.clone(),
     );
     tasks.spawn(until_stopped(hub_watch, stop.clone()));
+    let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
+    tasks.spawn(until_stopped(artifacts, stop.clone()));
     tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), stop.clone()));
     let (id, skewed) = (context.id.clone(), context.clock_skewed.clone());
     tasks.spawn(clock_skew::run(id, store.clone(), Arc::clone(metrics), skewed, peer_client.clone(), stop.clone()));

@@ -10,6 +10,7 @@
 //! | `rollouts/<uid>/history` | list of `RunHistoryEntry`: the rollout's finished runs |
 //! | `rollouts/<uid>/payloads/<revision>` | `Payload` of a past run or of the accepted revision |
 //! | `rollouts/<uid>/members/<member>` | `MemberRecord` |
+//! | `artifacts/<uid>/<hash>/<index>` | one chunk of a `ManifestBundle` |
 //! | `assignments/<member>/<rollout>` | `RolloutAssignmentSpec`; its fence's generation is a revision (see below) |
 //! | `reports/<member>/<rollout>` | `Report` |
 //! | `clusters/<member>/info` | `AgentInfo` |
@@ -74,6 +75,7 @@ pub(crate) enum Key<'a> {
     Plan { uid: &'a str },
     History { uid: &'a str },
     Payload { uid: &'a str, revision: &'a str },
+    ArtifactChunk,
     Member { uid: &'a str, member: &'a str },
     Assignment { member: &'a str, rollout: &'a str },
     Report { member: &'a str, rollout: &'a str },
@@ -122,6 +124,7 @@ impl<'a> Key<'a> {
             ["rollouts", uid, "history"] => Self::History { uid },
             ["rollouts", uid, "payloads", revision] => Self::Payload { uid, revision },
             ["rollouts", uid, "members", member] => Self::Member { uid, member },
+            ["artifacts", _, _, _] => Self::ArtifactChunk,
             ["assignments", member, rollout] => Self::Assignment { member, rollout },
             ["reports", member, rollout] => Self::Report { member, rollout },
             ["clusters", member, "info"] => Self::Info { member },
@@ -165,6 +168,14 @@ pub(crate) fn payloads_of(uid: &str) -> String {
 
 pub(crate) fn payload(uid: &str, revision: &Revision) -> String {
     format!("rollouts/{uid}/payloads/{revision}")
+}
+
+pub(crate) fn artifacts_of(uid: &str) -> String {
+    format!("artifacts/{uid}/")
+}
+
+pub(crate) fn artifact(uid: &str, hash: &str) -> String {
+    format!("artifacts/{uid}/{hash}/")
 }
 
 pub(crate) fn member(uid: &str, member: &str) -> String {

@@ -1,5 +1,4 @@
 //! The `registries` section: the OCI repositories from which rollouts may use artifacts.
-#![allow(dead_code)]
 
 use std::collections::BTreeSet;
 

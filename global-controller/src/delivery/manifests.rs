@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crds::{FullPayload, Intent, Revision, RolloutAssignmentSpec};
+use crds::{FullPayload, Intent, ManifestBundle, Revision, RolloutAssignmentSpec};
 use parking_lot::Mutex;
-use rollout_core::manifests::render;
+use rollout_core::manifests::{render, render_object};
 use store::{ReadError, Store};
 
 use crate::cache::mirror::Mirror;
+use crate::common::bundles;
 use crate::common::fair_pool::{FairPool, NamedSemaphores};
 use crate::common::keys;
-use crate::common::records::decode;
+use crate::common::records::{decode, to_json};
 
 /// Maximum memory of the cached payloads, in bytes. A wave requests the same payload many times. This holds three of the
 /// largest payloads, or hundreds of typical ones.
@@ -38,9 +39,36 @@ pub(crate) struct PayloadCache {
 
 #[derive(Default)]
 struct RenderedManifests {
-    /// The JSON `"objects":[…],` by rollout UID, revision and overrides.
-    fields: BTreeMap<(String, Revision, Vec<i32>), Bytes>,
+    /// By rollout UID, revision and overrides.
+    entries: BTreeMap<(String, Revision, Vec<i32>), Option<Rendering>>,
     bytes: usize,
+}
+
+/// The manifests for the members with the same overrides.
+#[derive(Clone)]
+enum Rendering {
+    /// The JSON `"objects":[…],`, for inline manifests.
+    Field(Bytes),
+    Bundle(ManifestBundle),
+}
+
+impl Rendering {
+    fn of(full: &FullPayload, bundle: Option<ManifestBundle>, for_member: &[i32]) -> anyhow::Result<Self> {
+        let overrides = &full.payload.overrides;
+        let Some(bundle) = bundle else {
+            let objects = super::encode(&render(&full.manifests, overrides, for_member)?);
+            return Ok(Self::Field([r#""objects":"#, &objects, ","].concat().into()));
+        };
+        let objects = bundle.manifests().map(|manifest| anyhow::Ok(render_object(manifest?, overrides, for_member)?));
+        ManifestBundle::build(objects.filter_map(Result::transpose)).map(Self::Bundle)
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Self::Field(json) => json.len(),
+            Self::Bundle(bundle) => bundle.as_bytes().len(),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -69,7 +97,10 @@ impl PayloadCache {
         }
         let key = keys::payload(uid, revision);
         let Some(stored) = self.store.get(&key).await? else { return Ok(None) };
-        let parse = move || (crds::parsed_size(&stored.value), decode::<FullPayload>(&key, &stored.value));
+        let parse = move || {
+            let json = to_json(&stored.value);
+            (crds::parsed_size(&json), decode::<FullPayload>(&key, &json))
+        };
         let (bytes, payload) = self.pool.run(&[uid], parse).await;
         let payload = payload.map(Arc::new);
         if let Some(payload) = payload.as_ref().filter(|payload| payload.is_complete()) {
@@ -89,14 +120,16 @@ impl PayloadCache {
 
     /// Returns the manifests of an artifact revision with the given overrides applied and without excluded hooks, or
     /// `None` if they are not in the store.
-    #[allow(dead_code, unused_variables, clippy::unused_async)]
     pub async fn render_bundle(
         &self,
         uid: &str,
         revision: &Revision,
         overrides: &[i32],
-    ) -> Result<Option<crds::ManifestBundle>, ReadError> {
-        Ok(None)
+    ) -> Result<Option<ManifestBundle>, ReadError> {
+        Ok(match self.render_cached(uid, revision, overrides).await? {
+            Some(Rendering::Bundle(bundle)) => Some(bundle),
+            Some(Rendering::Field(_)) | None => None,
+        })
     }
 
     /// Adds the rendered manifests to `json`, a message that contains the assignment `spec`, if it needs them. Returns
@@ -123,37 +156,55 @@ impl PayloadCache {
 
     /// Returns the JSON `"objects":[…],`, or no bytes if the manifests are unavailable.
     async fn render_objects(&self, spec: &RolloutAssignmentSpec, overrides: &[i32]) -> Result<Bytes, ReadError> {
-        let (uid, rollout, revision) = (&spec.rollout.uid, &spec.rollout.name, spec.revision.as_str());
-        let key = (uid.clone(), spec.revision.clone(), overrides.to_vec());
-        let cached = || self.rendered.lock().fields.get(&key).cloned();
-        if let Some(field) = cached() {
-            return Ok(field);
+        Ok(match self.render_cached(&spec.rollout.uid, &spec.revision, overrides).await? {
+            Some(Rendering::Field(json)) => json,
+            Some(Rendering::Bundle(_)) | None => Bytes::new(),
+        })
+    }
+
+    async fn render_cached(
+        &self,
+        uid: &str,
+        revision: &Revision,
+        overrides: &[i32],
+    ) -> Result<Option<Rendering>, ReadError> {
+        let key = (uid.to_owned(), revision.clone(), overrides.to_vec());
+        let cached = || self.rendered.lock().entries.get(&key).cloned();
+        if let Some(rendering) = cached() {
+            return Ok(rendering);
         }
         let _permit = self.rendering.get(uid).acquire_owned().await;
-        if let Some(field) = cached() {
-            return Ok(field);
+        if let Some(rendering) = cached() {
+            return Ok(rendering);
         }
-        let Some(full) = self.get(uid, &spec.revision).await?.filter(|full| full.is_complete()) else {
-            tracing::warn!(rollout, revision, "manifests of this revision are no longer available");
-            return Ok(Bytes::new());
+        let Some((full, bundle)) = self.get_with_bundle(uid, revision).await? else {
+            tracing::warn!(uid, %revision, "manifests of this revision are no longer available");
+            return Ok(None);
         };
         let for_member = overrides.to_vec();
-        let render = move || {
-            let objects = render(&full.manifests, &full.payload.overrides, &for_member);
-            objects.map(|objects| Bytes::from([r#""objects":"#, &super::encode(&objects), ","].concat()))
-        };
-        let field = self.pool.run(&[uid], render).await.unwrap_or_else(|error| {
-            // Overrides were validated before the run started.
-            tracing::error!(rollout, revision, %error, "failed to apply an override");
-            Bytes::new()
-        });
+        let rendering = self.pool.run(&[uid], move || Rendering::of(&full, bundle, &for_member)).await;
+        // Overrides were validated before the run started.
+        let rendering =
+            rendering.inspect_err(|error| tracing::error!(uid, %revision, %error, "failed to render manifests")).ok();
+        let bytes = rendering.as_ref().map_or(0, Rendering::len) + size_of_val(&key);
         let mut rendered = self.rendered.lock();
-        if rendered.bytes + field.len() > MAX_RENDERED_BYTES {
+        if rendered.bytes + bytes > MAX_RENDERED_BYTES {
             *rendered = RenderedManifests::default();
         }
-        rendered.bytes += field.len() + size_of_val(&key);
-        rendered.fields.insert(key, field.clone());
-        Ok(field)
+        rendered.bytes += bytes;
+        rendered.entries.insert(key, rendering.clone());
+        Ok(rendering)
+    }
+
+    /// Returns a stored payload and the manifests of its artifact, if it has one. Returns `None` if manifests are missing.
+    pub async fn get_with_bundle(
+        &self,
+        uid: &str,
+        revision: &Revision,
+    ) -> Result<Option<(Arc<FullPayload>, Option<ManifestBundle>)>, ReadError> {
+        let Some(full) = self.get(uid, revision).await?.filter(|full| full.is_complete()) else { return Ok(None) };
+        let Some(artifact) = full.payload.artifact() else { return Ok(Some((full, None))) };
+        Ok(bundles::read(&self.store, uid, &artifact.hash()).await?.map(|bundle| (full, Some(bundle))))
     }
 }
 

@@ -11,6 +11,7 @@ use tracing::Instrument as _;
 
 use super::recorder::{BASE_INTERVAL, max_record_bytes};
 use crate::cache::{SharedHub, SharedMirror};
+use crate::common::bundles;
 use crate::common::metrics::Metrics;
 use crate::common::records::{
     ClaimsRecord, HeaderRecord, HubRecord, PlanRecord, ReplayableDecision, decision_record, decode, put,
@@ -118,6 +119,7 @@ impl Commit<'_> {
     }
 
     async fn commit(&self, basis: &mut DecisionBasis, decision: &Decision) -> Result<CommitOutcome, Error> {
+        let unused_chunks = self.store_artifact(basis, &decision.state).await?;
         let record = decision_record(decision, basis.now, (self.replica_id, self.term_fence.0));
         let mut operations = self.state_ops(basis, decision)?;
         operations.extend(self.history_ops(basis, &decision.state.history)?);
@@ -148,8 +150,41 @@ impl Commit<'_> {
                 );
             }
             basis.record = Some((record, record_bytes));
+            if !unused_chunks.is_empty() {
+                // After a failure, the next decision deletes them.
+                let _ = self.write(Vec::new(), unused_chunks).await;
+            }
         }
         Ok(outcome)
+    }
+
+    /// Stores the artifact of the spec before any decision refers to it (rule 63). Returns the operations that delete the
+    /// artifacts that are unused once `state` is committed. If a write is fenced, so is the decision.
+    async fn store_artifact(&self, basis: &DecisionBasis, state: &RolloutState) -> Result<Vec<Op>, Error> {
+        let object = self.hub.read().rollout_by_uid(&self.uid).cloned();
+        let current = object.as_ref().and_then(|object| object.bundle());
+        let stored = self.mirror.read().artifact_keys(&self.uid);
+        let is_stored = |artifact: &crds::Artifact| stored.contains(&bundles::first_key(&self.uid, &artifact.hash()));
+        let desired_run = state.run().filter(|run| Some(&run.revision) == basis.desired_revision.as_ref());
+        if let Some(needed) = desired_run.and_then(|run| run.payload.artifact())
+            && !is_stored(needed)
+            && current.is_none_or(|(artifact, _)| artifact.digest != needed.digest)
+        {
+            return Err(Error::SpecChanged);
+        }
+        if let Some((artifact, bundle)) = current.filter(|(artifact, _)| !is_stored(artifact)) {
+            for chunk in bundles::put_ops(&self.uid, &artifact.hash(), bundle) {
+                self.write(Vec::new(), vec![chunk]).await?;
+            }
+        }
+        // An invalid or unvalidated spec may still refer to a stored artifact.
+        if stored.is_empty() || object.as_ref().is_none_or(|object| object.desired().rollout().is_none()) {
+            return Ok(Vec::new());
+        }
+        let needed = state.needed_artifacts().chain(current.map(|(artifact, _)| artifact));
+        let prefixes: Vec<String> = needed.map(|artifact| keys::artifact(&self.uid, &artifact.hash())).collect();
+        let unused = stored.into_iter().filter(|key| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
+        Ok(unused.take(DELETE_BATCH_SIZE).map(|key| Op::Delete { key }).collect())
     }
 
     async fn write(&self, conditions: Vec<Precondition>, operations: Vec<Op>) -> Result<CommitOutcome, Error> {
@@ -191,7 +226,7 @@ impl Commit<'_> {
     /// the plan, the claims (3), the hub record (2), the history (6) and the decision record.
     fn state_ops(&self, basis: &DecisionBasis, decision: &Decision) -> Result<Vec<Op>, Error> {
         let state = &decision.state;
-        let mut operations = vec![put(keys::header(&self.uid), &HeaderRecord::of(state))?];
+        let mut operations = vec![put_compressed(keys::header(&self.uid), &HeaderRecord::of(state))?];
         let plan = PlanRecord::of(state);
         if plan != PlanRecord::of(&basis.state) || basis.header_revision.is_none() {
             operations.push(put_compressed(keys::plan(&self.uid), &plan)?);
@@ -243,7 +278,7 @@ impl Commit<'_> {
         for (revision, payload) in after.payloads.iter().filter(|(name, _)| !before.payloads.contains_key(*name)) {
             let manifests = self.manifests_from_hub(basis, revision, payload)?;
             let full = PayloadRecord { payload, manifests };
-            operations.push(put(keys::payload(&self.uid, revision), &full)?);
+            operations.push(put_compressed(keys::payload(&self.uid, revision), &full)?);
         }
         let deleted = before.payloads.keys().filter(|revision| !after.payloads.contains_key(*revision));
         operations.extend(deleted.map(|revision| Op::Delete { key: keys::payload(&self.uid, revision) }));
@@ -258,7 +293,9 @@ impl Commit<'_> {
         revision: &Revision,
         payload: &Payload,
     ) -> Result<Option<Box<RawValue>>, Error> {
-        let Some(expected) = payload.manifests() else { return Ok(None) };
+        let Some(expected) = payload.manifests().filter(|manifests| manifests.artifact.is_none()) else {
+            return Ok(None);
+        };
         let object = self.hub.read().rollout_by_uid(&self.uid).cloned();
         match object.as_ref().and_then(|object| object.manifests(expected)) {
             Some(manifests) => Ok(Some(manifests.to_owned())),
@@ -357,7 +394,7 @@ impl Commit<'_> {
                 CommitOutcome::Fenced => return Ok(CommitOutcome::Fenced),
             }
         }
-        for prefix in [keys::samples_of(&self.uid), keys::payloads_of(&self.uid)] {
+        for prefix in [keys::samples_of(&self.uid), keys::payloads_of(&self.uid), keys::artifacts_of(&self.uid)] {
             let outcome = self.delete_prefix(&prefix).await?;
             if outcome == CommitOutcome::Fenced {
                 return Ok(outcome);

@@ -5,8 +5,10 @@ use rollout_core::{Run, RunPhase};
 use serde_json::json;
 
 use super::*;
+use crate::cache::hub::{HubRollout, RawObject, artifacts};
 use crate::common::keys;
 use crate::common::records::put;
+use crate::testing::environment::wait_until;
 use crate::testing::objects::checkout;
 use crate::testing::replica::TestReplica;
 
@@ -27,7 +29,9 @@ fn report(spec: &crds::RolloutAssignmentSpec, previous: Option<&RolloutAssignmen
     let before = running.unwrap_or_else(|| [("app".to_owned(), "v1".to_owned())].into());
     let (images, outcome) = match spec.intent {
         Intent::Observe => (before, ReportOutcome::Observed),
-        Intent::Apply if spec.images()["app"] == "bad" => (before, ReportOutcome::Reverted),
+        Intent::Apply if spec.images().get("app").is_some_and(|image| image == "bad") => {
+            (before, ReportOutcome::Reverted)
+        }
         _ => (spec.images().clone().into(), ReportOutcome::Healthy),
     };
     let applied_hash = (spec.intent != Intent::Observe).then(|| spec.content_hash()).flatten();
@@ -75,18 +79,7 @@ async fn fleet_rolls_out_in_waves_and_rolls_back_bad_revision() {
     let replica = TestReplica::mirrored().await;
     let members: Vec<String> = (0..MEMBERS).map(|number| format!("m{number:02}")).collect();
     replica.caches.hub.update(|hub| hub.populate(vec![rollout(1, "v2", &members)], &members));
-    {
-        let (mut heartbeats, now) = (replica.caches.liveness.lock(), Instant::now());
-        heartbeats.begin_term(now);
-        for name in &members {
-            heartbeats.record_local_heartbeat(name, now);
-        }
-    }
-    let (context, fence) = (Arc::clone(&replica.context), replica.fence);
-    let task = tokio::spawn(async move {
-        let mut changes = context.caches.bus.subscribe(|_| true);
-        Driver::new(&context, iteration_test::unavailable_hub(), fence, 1).run(&mut changes).await;
-    });
+    let task = start_driver(&replica, &members);
     simulate_agents_until(&replica, 1, &RunPhase::Succeeded).await;
     replica.caches.hub.update(|hub| hub.populate(vec![rollout(2, "bad", &members)], &members));
     simulate_agents_until(&replica, 2, &RunPhase::RolledBack).await;
@@ -96,5 +89,65 @@ async fn fleet_rolls_out_in_waves_and_rolls_back_bad_revision() {
     assert_eq!(members.iter().map(images).filter(|image| image == "v2").count(), MEMBERS);
     assert_eq!(replica.metrics.invariant_violations.get(), 0);
     task.abort();
+    replica.close().await;
+}
+
+fn start_driver(replica: &TestReplica, members: &[String]) -> tokio::task::JoinHandle<()> {
+    {
+        let (mut heartbeats, now) = (replica.caches.liveness.lock(), Instant::now());
+        heartbeats.begin_term(now);
+        for name in members {
+            heartbeats.record_local_heartbeat(name, now);
+        }
+    }
+    let (context, fence) = (Arc::clone(&replica.context), replica.fence);
+    tokio::spawn(async move {
+        let mut changes = context.caches.bus.subscribe(|_| true);
+        Driver::new(&context, iteration_test::unavailable_hub(), fence, 1).run(&mut changes).await;
+    })
+}
+
+fn artifact_rollout(generation: i64, digest: i64, namespace: &str) -> ClusterScopeRollout {
+    let mut object = rollout(generation, "unused", &["m".to_owned()]);
+    let (url, digest) = ("oci://registry/shop".to_owned(), format!("sha256:{digest:064}"));
+    object.spec.artifact =
+        Some(crds::Artifact { url, digest, namespaces: [namespace.to_owned()].into(), kinds: [].into() });
+    object.spec.workload = None;
+    object
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_63_store_keeps_the_last_two_successful_artifacts_for_use_without_a_registry() {
+    let (replica, members) = (TestReplica::mirrored().await, ["m".to_owned()]);
+    let hub = &replica.caches.hub;
+    hub.update(|hub| hub.populate(Vec::new(), &members));
+    replica.put(keys::info("m"), &crds::AgentInfo { api_level: crds::AGENT_API_LEVEL, ..Default::default() }).await;
+    // Hashes compress to half their size, which takes two chunks.
+    let data: String = (0..32_000).map(|number| crds::short_sha256(&number.to_string())).collect();
+    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": "a"}, "data": {"a": data}});
+    let bundle = crds::ManifestBundle::build([anyhow::Ok(crds::Manifest(object))]).unwrap();
+    let driver = start_driver(&replica, &members);
+    for run in 1..=3 {
+        let validated = HubRollout::validate(artifact_rollout(run, run, "shop"), Some(&bundle));
+        hub.update(|hub| hub.put(validated));
+        simulate_agents_until(&replica, run, &RunPhase::Succeeded).await;
+    }
+    wait_until("the oldest artifact is deleted", || replica.caches.mirror.read().artifact_keys("u").len() == 4).await;
+    driver.abort();
+
+    let loader = tokio::spawn(artifacts::run(Arc::clone(hub), replica.store.clone(), Arc::clone(&replica.artifacts)));
+    for (digest, namespace, problem) in
+        [(2, "shop", None), (1, "shop", Some("not in an allowed registry")), (2, "pay", Some("must also list shop"))]
+    {
+        let raw = RawObject::from_json(&json!(artifact_rollout(4, digest, namespace)).to_string()).unwrap();
+        hub.update(|hub| hub.put(HubRollout::read(&raw).unwrap().validated()));
+        let cached = || hub.read().rollout_by_uid("u").cloned().unwrap();
+        assert_eq!(cached().tenant(), format!("namespaces/{namespace}"));
+        wait_until("the artifact is loaded", || cached().unvalidated_since().is_none()).await;
+        let desired = json!(cached().desired()).to_string();
+        assert!(problem.is_none_or(|problem| desired.contains(problem)), "{desired}");
+        assert_eq!(cached().bundle().map(|(_, bundle)| bundle), problem.is_none().then_some(&bundle));
+    }
+    loader.abort();
     replica.close().await;
 }

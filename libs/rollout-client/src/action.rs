@@ -84,7 +84,7 @@ impl ActionRequest<'_> {
                 let running_revision = status.queued_revision.and(status.revision);
                 running_revision
                     .or(desired_revision)
-                    .context("nothing to roll out: set spec.workload or spec.manifests")
+                    .context("nothing to roll out: set spec.workload, spec.manifests or spec.artifact")
             }
             // This action is not about a run, and a recreated rollout may have none.
             Self::AcceptHub => Ok(status.revision.or(desired_revision).unwrap_or_else(|| Revision("none".into()))),

@@ -129,7 +129,14 @@ fn patch(rollout: &ClusterScopeRollout, FullPayload { payload, manifests }: &Ful
     let Payload { content, overrides, health_check_exprs } = payload;
     let mut spec = match content {
         Content::Images(workload) => json!({"workload": {"images": images_patch(rollout, &workload.images)}}),
-        Content::Manifests(_) => json!({"manifests": manifests}),
+        Content::Manifests(_) => match payload.artifact() {
+            // A merge patch would keep a list that the artifact omits.
+            Some(crds::Artifact { url, digest, namespaces, kinds }) => {
+                json!({"manifests": null, "artifact": {"url": url, "digest": digest, "namespaces": namespaces, "kinds": kinds}})
+            }
+            None if rollout.spec.artifact.is_some() => json!({"manifests": manifests, "artifact": null}),
+            None => json!({"manifests": manifests}),
+        },
         Content::Fields(fields) => {
             let (images, set) = fields.to_spec_fields();
             let set = (!set.is_empty()).then_some(set);

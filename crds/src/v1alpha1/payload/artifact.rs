@@ -6,6 +6,7 @@ use std::fmt;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::common::hash::short_sha256;
 use crate::v1alpha1::scopes::{Scopes, names_schema};
 
 /// An OCI artifact that contains manifests, and the scopes that they may change.
@@ -35,6 +36,12 @@ pub struct Artifact {
 }
 
 impl Artifact {
+    /// Returns the hash of the payload's content, as 32 hexadecimal digits. It depends only on the digest, so a client can
+    /// compute the revision from a spec, and moving an artifact to another registry starts no run.
+    pub fn hash(&self) -> String {
+        short_sha256(&self.digest)
+    }
+
     /// Returns the declared scopes.
     pub fn scopes(&self) -> Scopes {
         Scopes { namespaces: self.namespaces.clone(), kinds: self.kinds.clone() }

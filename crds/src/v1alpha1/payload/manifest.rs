@@ -65,7 +65,7 @@ impl JsonSchema for Manifest {
 pub struct Manifests {
     /// The objects that members receive, in spec order.
     pub objects: CopyOnWrite<Vec<ObjectRef>>,
-    /// The hash of the canonical JSON of all manifests, including excluded hooks, as 32 hexadecimal digits.
+    /// The hash of the canonical JSON of all manifests, including excluded hooks, or [`Artifact::hash`].
     pub hash: String,
     /// The artifact that the manifests were read from. `None` for inline manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,6 +73,11 @@ pub struct Manifests {
 }
 
 impl Manifests {
+    /// Summarizes an artifact. `objects` is empty until the artifact has been read.
+    pub fn of_artifact(artifact: &Artifact) -> Self {
+        Self { objects: Vec::new().into(), hash: artifact.hash(), artifact: Some(artifact.clone().into()) }
+    }
+
     /// Summarizes the given manifests.
     pub fn of(manifests: &[Manifest]) -> Self {
         // Serializing plain data cannot fail. Map keys are sorted.
@@ -82,13 +87,14 @@ impl Manifests {
     }
 }
 
-/// Formats the summary as "Deployment shop/checkout" or "5 objects".
+/// Formats the summary as "Deployment shop/checkout", "5 objects" or "5 objects from URL@sha256:0123456789ab".
 impl fmt::Display for Manifests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.objects.as_slice() {
             [object] => object.fmt(f),
             objects => write!(f, "{} objects", objects.len()),
-        }
+        }?;
+        self.artifact.as_ref().map_or(Ok(()), |artifact| write!(f, " from {}@{:.19}", artifact.url, artifact.digest))
     }
 }
 

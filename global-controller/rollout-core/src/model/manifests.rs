@@ -1,12 +1,16 @@
 //! Renders manifests for a member by applying the patches that select it.
 
-use crds::{Manifest, ObjectRef, Override, PatchOperation};
+use crds::{Manifest, ManifestBundle, ObjectRef, Override, PatchOperation};
 use serde_json::Value;
 
-use super::size::{JsonSize, MANIFESTS_LIMIT};
+use super::size::JsonSize;
 
 /// The maximum nesting depth. JSON parsers stop at 128 levels, and an assignment adds a few levels of its own.
 pub(crate) const MAX_DEPTH: usize = 64;
+
+/// The limit on one object of any payload.
+pub(crate) const OBJECT_LIMIT: JsonSize =
+    JsonSize { bytes: ManifestBundle::MAX_OBJECT_BYTES, parsed: ManifestBundle::MAX_PARSED_OBJECT_BYTES };
 
 /// The error returned when a patch cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,11 +44,20 @@ pub enum Error {
 /// Renders the manifests for a member. `for_member` lists the indexes of the overrides that select it. If several
 /// overrides patch the same object, the last one wins. Excluded hooks are omitted.
 pub fn render(manifests: &[Manifest], overrides: &[Override], for_member: &[i32]) -> Result<Vec<Manifest>, Error> {
-    let rendered = |manifest: &Manifest| match patch_for(overrides, for_member, &manifest.object()) {
-        Some(patch) => apply_patch(manifest, patch),
-        None => Ok(manifest.clone()),
-    };
-    manifests.iter().filter(|manifest| !manifest.is_excluded_hook()).map(rendered).collect()
+    manifests.iter().filter_map(|manifest| render_object(manifest.clone(), overrides, for_member).transpose()).collect()
+}
+
+/// Renders one object like [`render`]. Returns `None` for an excluded hook.
+pub fn render_object(
+    manifest: Manifest,
+    overrides: &[Override],
+    for_member: &[i32],
+) -> Result<Option<Manifest>, Error> {
+    match patch_for(overrides, for_member, &manifest.object()) {
+        _ if manifest.is_excluded_hook() => Ok(None),
+        Some(patch) => apply_patch(&manifest, patch, OBJECT_LIMIT).map(Some),
+        None => Ok(Some(manifest)),
+    }
 }
 
 /// Returns the patch for an object on a member. `for_member` lists the indexes of the overrides that select the member.
@@ -58,8 +71,12 @@ pub(crate) fn patch_for<'a>(
     Some(&last.json_patch)
 }
 
-/// Applies a patch to a manifest.
-pub(crate) fn apply_patch(manifest: &Manifest, operations: &[PatchOperation]) -> Result<Manifest, Error> {
+/// Applies a patch to a manifest, which must stay within `limit`.
+pub(crate) fn apply_patch(
+    manifest: &Manifest,
+    operations: &[PatchOperation],
+    limit: JsonSize,
+) -> Result<Manifest, Error> {
     let before = manifest.object();
     let patch_error = |reason: String| Error::PatchFailed { object: before.to_string(), reason };
     // Both types serialize as RFC 6902 JSON.
@@ -75,11 +92,14 @@ pub(crate) fn apply_patch(manifest: &Manifest, operations: &[PatchOperation]) ->
         }
         // Repeated copies could exhaust memory before the final size check.
         let size = JsonSize::of_value(&value);
-        if size.bytes > MANIFESTS_LIMIT.size.bytes {
-            return Err(patch_error("the result exceeds 196608 bytes as JSON".to_owned()));
+        if size.bytes > limit.bytes {
+            return Err(patch_error(format!("the result exceeds {} bytes as JSON", limit.bytes)));
         }
-        if size.parsed > MANIFESTS_LIMIT.size.parsed {
-            return Err(patch_error("the result takes more than 8192 KiB of memory when parsed".to_owned()));
+        if size.parsed > limit.parsed {
+            return Err(patch_error(format!(
+                "the result takes more than {} KiB of memory when parsed",
+                limit.parsed / 1024
+            )));
         }
     }
     let patched = Manifest(value);

@@ -31,6 +31,8 @@ pub enum ProblemScope {
     Field,
     /// The payload is too large.
     Size,
+    /// The artifact cannot be pulled. The controller keeps trying.
+    Registry,
     /// The problem affects the members that match this selector.
     Members(ClusterSelector),
 }
@@ -42,6 +44,12 @@ impl ProblemScope {
 }
 
 impl Problem {
+    /// Returns a problem with an artifact as a whole. The message can quote a registry, so it is cut to 512 characters.
+    pub fn of_artifact(artifact: &crds::Artifact, message: impl AsRef<str>, scope: ProblemScope) -> Self {
+        let message = format::truncate_middle(message.as_ref(), 512);
+        Self { field: "spec.artifact".to_owned(), value: artifact.to_string(), message, scope }
+    }
+
     /// Returns a copy whose message names the affected `members`.
     #[must_use]
     pub fn with_member_names(&self, members: &Map<MemberInfo>) -> Self {

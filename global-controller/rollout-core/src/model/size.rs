@@ -9,7 +9,7 @@ use super::problem::{Problem, ProblemScope};
 pub const MANIFESTS_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "spec.manifests",
     size: JsonSize::kibibytes(192, 8 * 1024),
-    fix: "split the manifests across several rollouts",
+    fix: "publish the manifests as an artifact (spec.artifact)",
 };
 /// The limit on the overrides. All replicas keep them parsed, once for each payload in the history.
 ///

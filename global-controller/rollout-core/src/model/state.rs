@@ -152,6 +152,24 @@ impl Header {
 }
 
 impl RolloutState {
+    /// Returns the artifacts that the store must keep (rule 63): those that members can still be assigned, and that of the
+    /// success before the accepted revision, for a late rollback or an undo.
+    pub fn needed_artifacts(&self) -> impl Iterator<Item = &crds::Artifact> {
+        let accepted = self.header.accepted_revision.as_ref();
+        let before_success = self.header.last_success.as_ref().and_then(|success| success.previous_revision.as_ref());
+        let earlier = self
+            .history
+            .runs
+            .iter()
+            .rfind(|run| run.outcome == Some(crds::RunOutcome::Succeeded) && Some(&run.revision) != accepted);
+        let revisions = [accepted, before_success, earlier.map(|run| &run.revision)].into_iter().flatten();
+        let running = self.latest.iter().chain(&self.catch_up).map(|campaign| &campaign.run.payload);
+        revisions
+            .filter_map(|revision| self.history.payloads.get(revision))
+            .chain(running)
+            .filter_map(crds::Payload::artifact)
+    }
+
     /// Creates the state of a rollout before its first decision.
     pub fn new(name: &str, uid: &str) -> Self {
         let header = Header { name: name.to_owned(), uid: uid.to_owned(), ..Header::default() };

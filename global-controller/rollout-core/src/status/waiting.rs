@@ -389,6 +389,9 @@ impl WaitingOn {
             Self::Invalid { problems } if problems.iter().any(|problem| problem.scope == ProblemScope::Size) => {
                 "PayloadTooLarge"
             }
+            Self::Invalid { problems } if problems.iter().any(|problem| problem.scope == ProblemScope::Registry) => {
+                "ArtifactUnavailable"
+            }
             Self::Invalid { .. } => "Invalid",
             Self::HubRestored { .. } => "HubRestored",
             Self::RolloutMissing { .. } => "RolloutMissing",

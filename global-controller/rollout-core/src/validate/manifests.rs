@@ -1,21 +1,15 @@
 //! Validates manifests, as far as possible without a member's API server.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crds::{Manifest, ObjectRef, is_dns_part};
 use serde_json::Value;
 
 use super::Problems;
-use crate::common::format;
-use crate::model::hooks::HookSummary;
 use crate::model::manifests::{MAX_DEPTH, depth};
-use crate::{JsonSize, MANIFESTS_LIMIT, Target};
 
-/// The maximum number of objects in one payload.
-const MAX_OBJECTS: usize = 100;
 /// The maximum length of an object name, in bytes.
-const MAX_NAME_BYTES: usize = 253;
+pub(super) const MAX_NAME_BYTES: usize = 253;
 /// The maximum lengths of a kind and of an API version, in bytes. Together with the member, namespace and name, they
 /// form a store key.
 const MAX_KIND_BYTES: usize = 63;
@@ -36,45 +30,6 @@ const JOB_UID_LABELS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "contro
 /// The annotation that a cluster adds to a bound `PersistentVolumeClaim`. On any other cluster, such a claim
 /// immediately becomes `Lost`.
 const BIND_COMPLETED_ANNOTATION: &str = "pv.kubernetes.io/bind-completed";
-
-const FIELD: &str = "spec.manifests";
-
-/// Checks the manifests as written. Returns their size, or `None` if they are too large to check further.
-pub(super) fn check_manifests(manifests: &[Manifest], problems: &mut Problems) -> Option<JsonSize> {
-    problems.check_count(FIELD, manifests.len(), 0..=MAX_OBJECTS, "must have at most 100 objects");
-    let size = JsonSize::of_value(manifests);
-    if !problems.check_size(MANIFESTS_LIMIT, size) || manifests.len() > MAX_OBJECTS {
-        return None;
-    }
-    let mut seen = BTreeSet::new();
-    for (index, manifest) in manifests.iter().enumerate() {
-        let field = format!("{FIELD}[{index}]");
-        let object = manifest.object();
-        check_manifest(&field, manifest, &object, problems);
-        problems.require(
-            manifest.is_excluded_hook() || seen.insert(Target::of_object(&object)),
-            &field,
-            &object.to_string(),
-            "must not be listed more than once",
-        );
-    }
-    problems.require(
-        manifests.is_empty() || !seen.is_empty(),
-        FIELD,
-        &format::list(&hooks(manifests).excluded),
-        "must have an object to apply: hooks without an install or upgrade event never run",
-    );
-    Some(size)
-}
-
-/// Summarizes the hooks.
-pub(super) fn hooks(manifests: &[Manifest]) -> HookSummary {
-    let mut hooks = HookSummary::default();
-    for manifest in manifests {
-        hooks.add(manifest);
-    }
-    hooks
-}
 
 /// Checks one object, either as written or after a patch.
 pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRef, problems: &mut Problems) {
@@ -107,7 +62,8 @@ pub(super) fn check_manifest(field: &str, manifest: &Manifest, object: &ObjectRe
         problems.check_dns_label(&format!("{field}.metadata.namespace"), namespace);
     }
     for key in SERVER_POPULATED_FIELDS {
-        let is_absent = manifest.0.pointer("/metadata").is_none_or(|metadata| metadata.get(key).is_none());
+        // Generated manifests often have `creationTimestamp: null`.
+        let is_absent = manifest.0["metadata"][key].is_null();
         let message = "must not be set: it is populated by the cluster's API server";
         problems.require(is_absent, &format!("{field}.metadata.{key}"), &object.to_string(), message);
     }

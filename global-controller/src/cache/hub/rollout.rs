@@ -8,11 +8,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crds::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, FINALIZER, Manifests, ObjectRef, Scopes,
-    short_sha256, spec_hash,
+    Artifact, ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, FINALIZER, ManifestBundle,
+    Manifests, ObjectRef, Scopes, short_sha256, spec_hash,
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
-use rollout_core::{Analysis, DesiredState, GateSettings, Problem, ProblemScope, Rollout, SpecHash, Target, validate};
+use rollout_core::{
+    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Rollout, SpecHash, Target, validate_with_artifact,
+};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
 
@@ -30,7 +32,7 @@ pub(crate) struct HubRollout {
 }
 
 /// What is kept of a spec. Shared between versions of a rollout that differ only in status or metadata.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct CachedSpec {
     desired: DesiredState,
     /// For each analysis, what replaces `desired` while its queries must be PromQL, which depends on the configuration.
@@ -39,33 +41,71 @@ struct CachedSpec {
     hash: SpecHash,
     /// The objects that the spec changes, or `None` if their names are unreadable.
     objects: Option<Vec<ObjectRef>>,
+    /// The scopes that `spec.artifact` declares, which replace those of `objects`.
+    declared_scopes: Option<Scopes>,
     /// The hash of the raw spec JSON. Empty if the rollout was not read from JSON.
     raw_hash: String,
     content: SpecContent,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum SpecContent {
     /// The spec as JSON, and the time since which the rollout has had no validated spec.
     Unvalidated { json: Arc<str>, since: Instant },
     /// The manifests of a valid spec. As JSON they take up to 42 times less memory than parsed.
     Manifests(Box<RawValue>),
+    /// The spec is valid so far, but its artifact is not loaded. `since` is as for `Unvalidated`, until a pull fails.
+    PendingArtifact { pending: Arc<PendingArtifact>, since: Option<Instant> },
+    /// The manifests of a valid spec with an artifact.
+    Bundle(ManifestBundle),
     /// The spec cannot be parsed.
     Unreadable,
     /// The spec is invalid, or the rollout is being deleted.
     Dropped,
 }
 
+/// A spec that waits for its artifact.
+#[derive(Debug)]
+pub(crate) struct PendingArtifact {
+    pub artifact: Artifact,
+    json: Arc<str>,
+}
+
+/// The scopes in `spec.artifact`. Serde skips the rest of the spec without building it.
+#[derive(serde::Deserialize)]
+struct DeclaredScopes {
+    artifact: Option<Scopes>,
+}
+
 impl HubRollout {
-    /// Validates a rollout. This can take seconds, so it must not run on the async runtime.
+    /// Validates a rollout that has no artifact. For tests.
+    #[cfg(test)]
     pub fn new(object: ClusterScopeRollout) -> Self {
-        let desired = desired(&object.metadata, || validate_rollout(&object));
+        Self::validate(object, None)
+    }
+
+    /// Validates a rollout and the manifests of its artifact. This can take seconds, so it must not run on the async runtime.
+    pub fn validate(object: ClusterScopeRollout, bundle: Option<&ManifestBundle>) -> Self {
+        let desired = desired(&object.metadata, || validate_rollout(&object, bundle));
         let ClusterScopeRollout { metadata, spec, status } = object;
-        let manifests = desired.rollout().and_then(|_| to_raw_value(&spec.manifests).ok());
-        let content = manifests.map_or(SpecContent::Dropped, SpecContent::Manifests);
-        let (hash, objects) = (parsed_hash(&spec), Some(spec.objects()));
+        let manifests = desired.rollout().and_then(|rollout| rollout.payload.as_ref()?.content.manifests());
+        let (content, objects) = if let Some((manifests, bundle)) = manifests.zip(bundle) {
+            (SpecContent::Bundle(bundle.clone()), manifests.objects.to_vec())
+        } else {
+            let json = desired.rollout().and_then(|_| to_raw_value(&spec.manifests).ok());
+            (json.map_or(SpecContent::Dropped, SpecContent::Manifests), spec.objects())
+        };
+        let (hash, declared_scopes) = (parsed_hash(&spec), spec.artifact.as_ref().map(Artifact::scopes));
         let invalid_promql = invalid_promql(&desired);
-        let spec = Arc::new(CachedSpec { desired, invalid_promql, hash, objects, raw_hash: String::new(), content });
+        let spec = Arc::new(CachedSpec {
+            desired,
+            invalid_promql,
+            hash,
+            objects: Some(objects),
+            declared_scopes,
+            raw_hash: String::new(),
+            content,
+        });
         let names = metadata.finalizers.as_deref().unwrap_or_default();
         let finalizers = Finalizers { count: names.len(), own_index: names.iter().position(|name| name == FINALIZER) };
         Self { object: metadata.into_response_partial(), status, finalizers, spec }
@@ -115,9 +155,57 @@ impl HubRollout {
 
     /// Returns a copy whose spec is validated. This can take seconds, so it must not run on the async runtime.
     pub fn validated(&self) -> Self {
-        let SpecContent::Unvalidated { json, .. } = &self.spec.content else { return self.with_spec(&self.spec) };
+        let SpecContent::Unvalidated { json, since } = &self.spec.content else { return self.with_spec(&self.spec) };
+        let validated = self.validate_json(json, None);
+        let Some(artifact) = validated.artifact() else { return validated };
+        let pending = Arc::new(PendingArtifact { artifact: artifact.clone(), json: Arc::clone(json) });
+        validated.with_content(self.desired().clone(), SpecContent::PendingArtifact { pending, since: Some(*since) })
+    }
+
+    /// Returns the artifact that the spec waits for.
+    pub fn pending_artifact(&self) -> Option<&Arc<PendingArtifact>> {
+        match &self.spec.content {
+            SpecContent::PendingArtifact { pending, .. } => Some(pending),
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::validated`], with the manifests of the pending artifact.
+    pub fn with_artifact(&self, bundle: &ManifestBundle) -> Self {
+        self.pending_artifact()
+            .map_or_else(|| self.with_spec(&self.spec), |pending| self.validate_json(&pending.json, Some(bundle)))
+    }
+
+    /// Returns an invalid copy. Its artifact stays pending if the problem may be temporary.
+    pub fn with_artifact_problem(&self, problem: Problem) -> Self {
+        let pending = self.pending_artifact().filter(|_| problem.scope == ProblemScope::Registry).cloned();
+        let content =
+            pending.map_or(SpecContent::Dropped, |pending| SpecContent::PendingArtifact { pending, since: None });
+        self.with_content(desired(&self.metadata, || Err(vec![problem])), content)
+    }
+
+    fn with_content(&self, desired: DesiredState, content: SpecContent) -> Self {
+        self.with_spec(&Arc::new(CachedSpec {
+            desired,
+            content,
+            invalid_promql: Vec::new(),
+            ..CachedSpec::clone(&self.spec)
+        }))
+    }
+
+    fn artifact(&self) -> Option<&Artifact> {
+        self.desired().rollout()?.payload.as_ref()?.content.artifact()
+    }
+
+    /// Returns the artifact of a valid spec, and its manifests.
+    pub fn bundle(&self) -> Option<(&Artifact, &ManifestBundle)> {
+        let SpecContent::Bundle(bundle) = &self.spec.content else { return None };
+        Some((self.artifact()?, bundle))
+    }
+
+    fn validate_json(&self, json: &str, bundle: Option<&ManifestBundle>) -> Self {
         let mut validated = match parse_object(&self.metadata, json, None) {
-            Ok(object) => Self::new(object),
+            Ok(object) => Self::validate(object, bundle),
             Err(problem) => {
                 let spec = CachedSpec::rejected(&self.metadata, json, problem);
                 return self.with_spec(&Arc::new(CachedSpec { content: SpecContent::Unreadable, ..spec }));
@@ -147,6 +235,7 @@ impl HubRollout {
     pub fn unvalidated_since(&self) -> Option<Instant> {
         match self.spec.content {
             SpecContent::Unvalidated { since, .. } => Some(since),
+            SpecContent::PendingArtifact { since, .. } => since,
             _ => None,
         }
     }
@@ -156,7 +245,8 @@ impl HubRollout {
         match &self.spec.content {
             SpecContent::Unvalidated { json, .. } => json.len(),
             SpecContent::Manifests(json) => json.get().len(),
-            SpecContent::Unreadable | SpecContent::Dropped => 0,
+            SpecContent::PendingArtifact { pending, .. } => pending.json.len(),
+            SpecContent::Bundle(_) | SpecContent::Unreadable | SpecContent::Dropped => 0,
         }
     }
 
@@ -201,7 +291,14 @@ impl HubRollout {
 
     /// Returns the scopes (namespaces and cluster-scoped kinds) that the spec changes, even if it is invalid.
     pub fn scopes(&self) -> Scopes {
-        self.spec.objects.as_deref().map_or_else(Scopes::unknown, Scopes::from_objects)
+        let of_objects = || self.spec.objects.as_deref().map_or_else(Scopes::unknown, Scopes::from_objects);
+        self.spec.declared_scopes.clone().unwrap_or_else(of_objects)
+    }
+
+    /// Returns the name under which the rollout shares queues and quotas: its first scope. An author needs permission in
+    /// every scope, so an author can neither use another tenant's share nor get more by creating more rollouts.
+    pub fn tenant(&self) -> String {
+        self.scopes().resources().next().map(|(resource, name)| format!("{resource}/{name}")).unwrap_or_default()
     }
 
     /// Returns the claim targets of [`Self::objects`].
@@ -228,6 +325,7 @@ impl CachedSpec {
             invalid_promql: Vec::new(),
             hash: SpecHash { release, hash: raw_hash.clone() },
             objects: ClusterScopeRolloutSpec::objects_in_json(json),
+            declared_scopes: serde_json::from_str(json).ok().and_then(|spec: DeclaredScopes| spec.artifact),
             raw_hash,
             content: SpecContent::Dropped,
         }
@@ -294,8 +392,8 @@ fn address_problem(field: &str, analysis: &Analysis) -> Option<Problem> {
     Some(Problem { field: format!("{field}.prometheus.address"), value, message, scope: ProblemScope::Field })
 }
 
-fn validate_rollout(object: &ClusterScopeRollout) -> Result<Rollout, Vec<Problem>> {
-    let rollout = validate(object)?;
+fn validate_rollout(object: &ClusterScopeRollout, bundle: Option<&ManifestBundle>) -> Result<Rollout, Vec<Problem>> {
+    let rollout = validate_with_artifact(object, bundle)?;
     let mut problems: Vec<Problem> =
         rollout.pipeline.analyses().filter_map(|(field, analysis)| address_problem(&field, analysis)).collect();
     problems.extend(cel_health::validate(&object.spec.health_check_exprs).into_iter().map(|error| Problem {

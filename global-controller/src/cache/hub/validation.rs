@@ -84,16 +84,15 @@ impl<V: Fn(&HubRollout) -> HubRollout + Clone + Send + Sync + 'static> Validator
 }
 
 fn unvalidated(hub: &SharedHub, uid: &str) -> Option<Arc<HubRollout>> {
-    hub.read().rollout_by_uid(uid).filter(|rollout| rollout.unvalidated_since().is_some()).cloned()
+    hub.read()
+        .rollout_by_uid(uid)
+        .filter(|rollout| rollout.unvalidated_since().is_some() && rollout.pending_artifact().is_none())
+        .cloned()
 }
 
 /// Returns the queues of a rollout: that of its tenant's specs of a similar size, and that of its tenant.
-///
-/// The tenant is the rollout's first scope. An author needs permission in every scope, so an author can neither join
-/// another tenant's queue nor get more queues by creating more rollouts.
 fn queues(rollout: &HubRollout) -> [String; 2] {
-    let scopes = rollout.scopes();
-    let tenant = scopes.resources().next().map(|(resource, name)| format!("{resource}/{name}")).unwrap_or_default();
+    let tenant = rollout.tenant();
     [format!("{} {tenant}", rollout.json_bytes().next_power_of_two()), tenant]
 }
 

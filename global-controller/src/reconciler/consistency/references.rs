@@ -149,7 +149,7 @@ impl StoreIndex {
                 self.decisions.entry(uid.to_owned()).or_default().insert(number);
             }
             // No record refers to these.
-            Key::ClaimsVersion | Key::Journal => {}
+            Key::ArtifactChunk | Key::ClaimsVersion | Key::Journal => {}
         }
         Ok(())
     }

@@ -253,7 +253,7 @@ fn preview_rollout(
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any(), caches.facts_of(member))));
     let uid = object.metadata.uid.clone().unwrap_or_default();
-    let object = HubRollout::new(object);
+    let object = HubRollout::validate(object, None);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
         DesiredState::Present { rollout } => rollout,
         DesiredState::Invalid { problems, .. } => {

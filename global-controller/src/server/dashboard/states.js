@@ -50,6 +50,7 @@ const DEGRADED = { tone: "bad", icon: "▲", text: "Succeeded, degraded" };
 // A title for each value of status.waitingOn.reason (see `WaitingOn` in rollout-core).
 const WAITING_TITLES = {
   Withdrawal: "Withdrawing assignments",
+  ArtifactUnavailable: "Artifact unavailable",
   PayloadTooLarge: "Payload too large",
   Invalid: "Invalid spec",
   HubRestored: "Hub restored from a backup",

@@ -29,7 +29,7 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         return Err(Rejection("The spec is invalid. Fix it before retrying.".to_owned()));
     };
     let Some(payload) = &rollout.payload else {
-        return Err(Rejection("Nothing to roll out. Set spec.workload or spec.manifests.".to_owned()));
+        return Err(Rejection("Nothing to roll out. Set spec.workload, spec.manifests or spec.artifact.".to_owned()));
     };
     let run = target_run(draft, action)?.clone();
     if targets_catch_up(draft, &run, action, payload) {

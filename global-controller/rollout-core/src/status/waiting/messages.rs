@@ -146,13 +146,16 @@ impl WaitingOn {
                 members.format_clusters()
             ),
             Self::Invalid { problems } => {
+                if let [crate::Problem { value, message, scope: crate::ProblemScope::Registry, .. }] = &problems[..] {
+                    return format!("Cannot pull artifact {value}: {message}. The controller keeps trying.");
+                }
                 let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
                 format!("Invalid spec: {}. Fix the spec to continue.", format::list_bounded(&problems, format::MAX_PROBLEMS))
             }
             Self::HubRestored { evidence } => format_hub_restored(evidence, rollout),
             Self::RolloutMissing { until } => format_rollout_missing(*until, rollout),
             Self::StoreRebuilt { run, unknown } => format_store_rebuilt(run.as_ref(), unknown, rollout),
-            Self::NoPayload => "Nothing to roll out. Set spec.workload or spec.manifests.".to_owned(),
+            Self::NoPayload => "Nothing to roll out. Set spec.workload, spec.manifests or spec.artifact.".to_owned(),
             Self::TargetMissing { names } => format!(
                 "MemberCluster not found for {}. Create it, or remove the name from spec.targetClusters.",
                 names.format_clusters()

@@ -1,0 +1,195 @@
+//! Validates the objects of a payload in one pass, so that an artifact is never parsed as a whole.
+
+use std::collections::BTreeSet;
+
+use crds::{Artifact, ClusterScopeRolloutSpec, Manifest, ManifestBundle, ObjectRef, Override, Scopes};
+
+use super::Problems;
+use super::manifests::{MAX_NAME_BYTES, check_manifest};
+use crate::common::format;
+use crate::model::hooks::HookSummary;
+use crate::model::manifests::{OBJECT_LIMIT, apply_patch};
+use crate::{FieldLimit, JsonSize, MANIFESTS_LIMIT, Problem, ProblemScope, Target};
+
+/// The maximum number of inline objects.
+const MAX_INLINE_OBJECTS: usize = 100;
+
+/// The limit on the objects of an artifact, with patches. Only one of them is parsed at a time.
+const ARTIFACT_LIMIT: FieldLimit<'static> = FieldLimit {
+    field: "spec.artifact",
+    size: JsonSize { bytes: ManifestBundle::MAX_JSON_BYTES, parsed: usize::MAX },
+    fix: "split the manifests across several rollouts",
+};
+
+/// The limit on the references to an artifact's objects. A decision's transaction of 1 MiB can hold five copies.
+const REFERENCES_LIMIT: FieldLimit<'static> = FieldLimit {
+    field: "spec.artifact (kinds and names of the objects)",
+    size: JsonSize { bytes: 160 * 1024, parsed: usize::MAX },
+    ..ARTIFACT_LIMIT
+};
+
+/// What decisions need to know about the objects of a payload.
+#[derive(Default)]
+pub(super) struct ObjectSummary {
+    /// The objects that members receive, in order.
+    pub objects: Vec<ObjectRef>,
+    pub hooks: HookSummary,
+}
+
+/// Checks the objects in `bundle`, or else the inline manifests, both as written and with each of `overrides`.
+pub(super) fn check_objects(
+    spec: &ClusterScopeRolloutSpec,
+    bundle: Option<&ManifestBundle>,
+    overrides: &[Override],
+    problems: &mut Problems,
+) -> ObjectSummary {
+    let limit = if spec.artifact.is_some() { ARTIFACT_LIMIT } else { MANIFESTS_LIMIT };
+    let mut pass = ObjectPass {
+        limit,
+        overrides,
+        total: JsonSize::of_value(&spec.manifests),
+        targets: BTreeSet::new(),
+        matched_overrides: BTreeSet::new(),
+        failed_overrides: BTreeSet::new(),
+        summary: ObjectSummary::default(),
+        problems,
+    };
+    match (&spec.artifact, bundle) {
+        (Some(artifact), Some(bundle)) => pass.check_artifact(artifact, bundle),
+        (Some(_), None) => {}
+        (None, _) => pass.check_inline(&spec.manifests),
+    }
+    pass.summary
+}
+
+struct ObjectPass<'a> {
+    limit: FieldLimit<'static>,
+    overrides: &'a [Override],
+    /// The largest size that the objects can have for any member. A member can match one patch for every object.
+    total: JsonSize,
+    targets: BTreeSet<Target>,
+    /// The indexes of the overrides whose target was found.
+    matched_overrides: BTreeSet<usize>,
+    /// One problem per patch is enough, and each holds a copy of the selector.
+    failed_overrides: BTreeSet<usize>,
+    summary: ObjectSummary,
+    problems: &'a mut Problems,
+}
+
+impl ObjectPass<'_> {
+    fn check_inline(&mut self, manifests: &[Manifest]) {
+        let (field, count) = (self.limit.field, manifests.len());
+        self.problems.check_count(field, count, 0..=MAX_INLINE_OBJECTS, "must have at most 100 objects");
+        if self.problems.check_size(self.limit, self.total) && count <= MAX_INLINE_OBJECTS {
+            for (index, manifest) in manifests.iter().enumerate() {
+                self.check_object(&format!("{field}[{index}]"), manifest);
+            }
+            self.finish(count > 0);
+        }
+    }
+
+    fn check_artifact(&mut self, artifact: &Artifact, bundle: &ManifestBundle) {
+        let field = self.limit.field;
+        if !self.overrides.is_empty() {
+            self.total.bytes = bundle.lines().flatten().map(|line| line.len()).sum();
+        }
+        for manifest in bundle.manifests() {
+            match manifest {
+                Ok(manifest) => self.check_object(&format!("{field}[{}]", display_name(&manifest)), &manifest),
+                Err(error) => return self.problems.require(false, field, &artifact.to_string(), &error.to_string()),
+            }
+        }
+        self.finish(true);
+        self.problems.check_size(REFERENCES_LIMIT, JsonSize::of_value(&self.summary.objects));
+        self.check_scopes(artifact);
+    }
+
+    /// Admission has checked only the declared scopes (rule 63).
+    fn check_scopes(&mut self, artifact: &Artifact) {
+        let declared = artifact.scopes();
+        let outside = self.summary.objects.iter().filter(|object| !declared.includes(object)).cloned();
+        let (cluster_scoped, namespaced): (Vec<_>, Vec<_>) = outside.partition(|object| object.namespace.is_empty());
+        for (field, declared, objects, alternative) in [
+            ("spec.artifact.namespaces", &declared.namespaces, namespaced, ""),
+            (
+                "spec.artifact.kinds",
+                &declared.kinds,
+                cluster_scoped,
+                "; an object without metadata.namespace counts as cluster-scoped",
+            ),
+        ] {
+            let scopes = Scopes::from_objects(&objects);
+            let missing: Vec<&str> = scopes.resources().map(|(_, name)| name).collect();
+            let names: Vec<String> = objects.iter().map(ToString::to_string).collect();
+            let message = format!(
+                "must also list {}, because the artifact contains {}{alternative}",
+                missing.join(", "),
+                format::list(&names)
+            );
+            let declared: Vec<&str> = declared.iter().map(String::as_str).collect();
+            self.problems.require(objects.is_empty(), field, &declared.join(", "), &message);
+        }
+    }
+
+    fn check_object(&mut self, field: &str, manifest: &Manifest) {
+        let object = manifest.object();
+        check_manifest(field, manifest, &object, self.problems);
+        self.check_patches(manifest, &object);
+        self.summary.hooks.add(manifest);
+        if !manifest.is_excluded_hook() {
+            let is_new = self.targets.insert(Target::of_object(&object));
+            self.problems.require(is_new, field, &object.to_string(), "must not be listed more than once");
+            self.summary.objects.push(object);
+        }
+    }
+
+    /// Checks that the patches of an object apply. Each is tested alone, because a member gets only one of them.
+    fn check_patches(&mut self, manifest: &Manifest, object: &ObjectRef) {
+        let mut largest = None;
+        for (index, entry) in self.overrides.iter().enumerate() {
+            let Some(target) = entry.target.as_ref().filter(|target| target.matches(object)) else { continue };
+            self.matched_overrides.insert(index);
+            if self.failed_overrides.contains(&index) || self.total.exceeds(self.limit.size) {
+                continue;
+            }
+            let field = format!("spec.overrides[{index}].jsonPatch");
+            let limit = if self.limit.size.exceeds(OBJECT_LIMIT) { OBJECT_LIMIT } else { self.limit.size };
+            match apply_patch(manifest, &entry.json_patch, limit) {
+                Ok(patched) => {
+                    check_manifest(&field, &patched, object, self.problems);
+                    let largest = largest.get_or_insert_with(|| JsonSize::of_value(manifest));
+                    let size = JsonSize::of_value(&patched).max(*largest);
+                    self.total = self.total.with_growth(std::mem::replace(largest, size), size);
+                    self.problems.check_size(FieldLimit { field: &field, ..self.limit }, self.total);
+                }
+                Err(error) => {
+                    self.failed_overrides.insert(index);
+                    let scope = ProblemScope::Members(entry.cluster_selector.clone());
+                    self.problems.push(Problem { field, value: target.to_string(), message: error.to_string(), scope });
+                }
+            }
+        }
+    }
+
+    fn finish(&mut self, needs_objects: bool) {
+        self.problems.require(
+            !needs_objects || !self.summary.objects.is_empty(),
+            self.limit.field,
+            &format::list(&self.summary.hooks.excluded),
+            "must have an object to apply: hooks without an install or upgrade event never run",
+        );
+        for (index, entry) in self.overrides.iter().enumerate() {
+            let Some(target) = &entry.target else { continue };
+            self.problems.require(
+                self.matched_overrides.contains(&index),
+                &format!("spec.overrides[{index}].jsonPatch"),
+                &target.to_string(),
+                &format!("must match an object in {}", self.limit.field),
+            );
+        }
+    }
+}
+
+fn display_name(manifest: &Manifest) -> String {
+    format::truncate_middle(&manifest.object().to_string(), MAX_NAME_BYTES)
+}
