@@ -220,11 +220,11 @@ fn is_helm(entry: &Value) -> bool {
 }
 
 /// Returns the metadata that `helm install` adds and `helm template` omits. It stays with Helm, so that Helm can manage
-/// the release again. `--create-namespace` sets the label `name`.
+/// the release again. `--create-namespace` sets the two name labels.
 fn release_metadata() -> FieldSet {
     FieldSet::from(json!({"f:metadata": {
         "f:annotations": {"f:meta.helm.sh/release-name": {}, "f:meta.helm.sh/release-namespace": {}},
-        "f:labels": {"f:app.kubernetes.io/managed-by": {}, "f:name": {}},
+        "f:labels": {"f:app.kubernetes.io/managed-by": {}, "f:name": {}, "f:kubernetes.io/metadata.name": {}},
     }}))
 }
 

@@ -15,9 +15,9 @@ const SEMANTICS_NOTE: &str = "upgrade hooks run on clusters where the objects ex
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HookSummary {
     /// The hooks that members never receive.
-    pub excluded: Vec<String>,
+    excluded: Vec<String>,
     /// The hooks that run, by event, each with its weight.
-    pub by_event: BTreeMap<HookEvent, Vec<(i64, String)>>,
+    by_event: BTreeMap<HookEvent, Vec<(i64, String)>>,
 }
 
 impl HookSummary {

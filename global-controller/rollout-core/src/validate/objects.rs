@@ -1,8 +1,8 @@
 //! Validates the objects of a payload in one pass, so that an artifact is never parsed as a whole.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Artifact, ClusterScopeRolloutSpec, Manifest, ManifestBundle, ObjectRef, Override, Scopes};
+use crds::{Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundle, ObjectRef, Override, Scopes};
 
 use super::Problems;
 use super::manifests::{MAX_NAME_BYTES, check_manifest};
@@ -48,7 +48,7 @@ pub(super) fn check_objects(
         limit,
         overrides,
         total: JsonSize::of_value(&spec.manifests),
-        targets: BTreeSet::new(),
+        targets: BTreeMap::new(),
         matched_overrides: BTreeSet::new(),
         failed_overrides: BTreeSet::new(),
         summary: ObjectSummary::default(),
@@ -67,7 +67,8 @@ struct ObjectPass<'a> {
     overrides: &'a [Override],
     /// The largest size that the objects can have for any member. A member can match one patch for every object.
     total: JsonSize,
-    targets: BTreeSet<Target>,
+    /// The events at which each object is a hook. Empty for an ordinary object.
+    targets: BTreeMap<Target, BTreeSet<HookEvent>>,
     /// The indexes of the overrides whose target was found.
     matched_overrides: BTreeSet<usize>,
     /// One problem per patch is enough, and each holds a copy of the selector.
@@ -137,9 +138,16 @@ impl ObjectPass<'_> {
         self.check_patches(manifest, &object);
         self.summary.hooks.add(manifest);
         if !manifest.is_excluded_hook() {
-            let is_new = self.targets.insert(Target::of_object(&object));
-            self.problems.require(is_new, field, &object.to_string(), "must not be listed more than once");
-            self.summary.objects.push(object);
+            let events = manifest.hook().map(|hook| hook.events).unwrap_or_default();
+            let target = Target::of_object(&object);
+            if let Some(earlier) = self.targets.get_mut(&target) {
+                let is_other_hook = !earlier.is_empty() && !events.is_empty() && earlier.is_disjoint(&events);
+                self.problems.require(is_other_hook, field, &object.to_string(), "must not be listed more than once");
+                earlier.extend(events);
+            } else {
+                self.targets.insert(target, events);
+                self.summary.objects.push(object);
+            }
         }
     }
 
@@ -173,10 +181,10 @@ impl ObjectPass<'_> {
 
     fn finish(&mut self, needs_objects: bool) {
         self.problems.require(
-            !needs_objects || !self.summary.objects.is_empty(),
+            !needs_objects || self.targets.values().any(BTreeSet::is_empty),
             self.limit.field,
-            &format::list(&self.summary.hooks.excluded),
-            "must have an object to apply: hooks without an install or upgrade event never run",
+            "only hooks",
+            "must have an object to apply that is not a hook; to run a Job by itself, remove its hook annotation",
         );
         for (index, entry) in self.overrides.iter().enumerate() {
             let Some(target) = &entry.target else { continue };

@@ -630,6 +630,20 @@ fn rule_64_plan_lists_hooks_by_event_and_weight() {
 }
 
 #[test]
+fn rule_64_hooks_need_a_name_that_is_unique_in_their_event() {
+    let [pre, post] = ["pre", "post"].map(|event| hook(&format!("helm.sh/hook: {event}-upgrade")));
+    fleet(1, &[config("a"), pre.clone(), post]).run_to_completion();
+    assert!(problems(std::slice::from_ref(&pre))[0].contains("not a hook"));
+    for (other, expected) in [
+        (pre.clone(), "more than once"),
+        (hook(""), "more than once"),
+        (pre.replace("name: hook", "generateName: hook-"), "instead of generateName"),
+    ] {
+        assert!(problems(&[config("a"), pre.clone(), other])[0].contains(expected), "{expected}");
+    }
+}
+
+#[test]
 fn rule_03_hook_cannot_be_hidden_or_be_the_whole_payload() {
     let delete = hook("helm.sh/hook: pre-delete");
     assert!(problems(std::slice::from_ref(&delete))[0].contains("must have an object to apply"));
