@@ -15,13 +15,6 @@ use crate::apply::Applier;
 use crate::apply::errors::Error;
 use crate::cluster::objects::{self, is_terminating};
 
-/// The Helm, Argo CD and Flux annotations that exempt an object from pruning, as (key, value).
-const NO_PRUNE_ANNOTATIONS: [(&str, &str); 3] = [
-    ("helm.sh/resource-policy", "keep"),
-    ("argocd.argoproj.io/sync-options", "Prune=false"),
-    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
-];
-
 impl Applier {
     /// Prunes all objects that are no longer desired and not in use, and saves the state.
     pub(super) async fn prune_all(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
@@ -113,7 +106,7 @@ enum PruneAction {
 
 /// Returns true if an annotation exempts the object from pruning.
 fn is_prune_disabled(live: &Value) -> bool {
-    NO_PRUNE_ANNOTATIONS.iter().any(|(name, expected)| {
+    order::NO_PRUNE_ANNOTATIONS.iter().any(|(name, expected)| {
         let options = live["metadata"]["annotations"][name].as_str().unwrap_or_default();
         options.split(',').any(|option| option.trim().eq_ignore_ascii_case(expected))
     })

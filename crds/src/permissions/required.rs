@@ -19,7 +19,8 @@ pub struct RequiredPermissions {
     samples: BTreeMap<(String, String, String), ObjectRef>,
     /// The resource names that the payload's CRDs define, by group and kind.
     defined: BTreeMap<(String, String), String>,
-    rbac_objects: BTreeMap<ObjectRef, Value>,
+    /// An object occurs repeatedly if several revisions were added.
+    rbac_objects: Vec<(ObjectRef, Value)>,
     /// True if a Namespace has a Pod Security label.
     pub pod_security_labels: bool,
 }
@@ -42,7 +43,7 @@ impl RequiredPermissions {
                 let mut labels = content["metadata"]["labels"].as_object().into_iter().flatten();
                 self.pod_security_labels |= labels.any(|(key, _)| key.starts_with(POD_SECURITY_LABEL_PREFIX));
             }
-            (rbac::GROUP, _) => drop(self.rbac_objects.insert(object.clone(), content.clone())),
+            (rbac::GROUP, _) => self.rbac_objects.push((object.clone(), content.clone())),
             _ => {}
         }
         self.add_reference(object);
@@ -57,7 +58,8 @@ impl RequiredPermissions {
     /// Returns true if a role or binding grants more than `rules` name, or binds a role that is not in the payload.
     pub fn exceeds(&self, rules: &ManifestRules) -> bool {
         self.rbac_objects.iter().any(|(object, content)| {
-            let role = rbac::bound_role(object, content).and_then(|role| self.rbac_objects.get(&role));
+            let bound = rbac::bound_role(object, content);
+            let role = self.rbac_objects.iter().find(|(other, _)| bound.as_ref() == Some(other)).map(|(_, role)| role);
             rbac::find_escalation(object, content, role, rules).is_some()
         })
     }

@@ -35,6 +35,9 @@ pub async fn printed_values_suffice_with_enroll_and_helm(fleet: &InstalledFleet)
     for member in &fleet.members {
         member.kubectl().ok(&["-n", "garden", "get", "secrets", "certificate", "hook"]).await.unwrap();
     }
+    // Without this annotation, an upgrade of the member chart could delete the namespace.
+    let policy = ["get", "namespace", "garden", r"-o=jsonpath={.metadata.annotations.helm\.sh/resource-policy}"];
+    assert_eq!(fleet.members[1].kubectl().ok(&policy).await.unwrap(), "keep");
     hub.ok(&["delete", "csro", "add-on", "--timeout=100s"]).await.unwrap();
 
     assert_contains_all(&fleet.enroll(&fleet.members[0], &[]).await, &["agent applied"]);

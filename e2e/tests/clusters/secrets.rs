@@ -75,7 +75,7 @@ fn rule_65_hub_and_member_admit_only_empty_secrets() {
             assert_fails(&hub.apply(&rollout(&[object])).await.unwrap(), &["Secret refused", expected]);
         }
         let patched = rollout(&[secret("refused", json!({}))])
-            + "  overrides: [{clusterSelector: {}, target: {kind: Secret, name: refused}, \
+            + "  overrides: [{clusterSelector: {matchLabels: {a: b}}, target: {kind: Secret, name: refused}, \
                jsonPatch: [{op: add, path: /stringData, value: {a: hunter2}}]}]";
         assert_fails(&hub.apply(&patched).await.unwrap(), &["only the metadata of a Secret"]);
         for verb in ["get", "list", "watch", "update", "patch", "delete"] {

@@ -58,6 +58,13 @@ const PROTECTED_KINDS: [(&str, &str); 5] = [
     ("", "Secret"),
 ];
 
+/// The Helm, Argo CD and Flux annotations that exempt an object from pruning, as (key, value).
+pub const NO_PRUNE_ANNOTATIONS: [(&str, &str); 3] = [
+    ("helm.sh/resource-policy", "keep"),
+    ("argocd.argoproj.io/sync-options", "Prune=false"),
+    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+];
+
 /// Returns true for a Namespace or CRD, which must be ready before other objects are applied.
 pub fn is_applied_first(object: &ObjectRef) -> bool {
     position_of_kind(&FIRST_KINDS, object).is_some()

@@ -7,6 +7,7 @@ use crds::WORKLOAD_MANAGER_PREFIX;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::apply::desired::order::NO_PRUNE_ANNOTATIONS;
 use crate::apply::field_set::path::FieldPath;
 use crate::apply::field_set::{
     Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
@@ -79,6 +80,7 @@ impl Adopter<'_> {
                 for name in ["finalizers", "ownerReferences"] {
                     metadata.remove(&["metadata", name]);
                 }
+                exclude_namespace_protection(&mut metadata, live);
                 removable.remove(&["metadata"]);
                 *removable = removable.union(&metadata);
                 if let Some(path) = self.preserved_replicas {
@@ -174,6 +176,7 @@ impl Adopter<'_> {
             |entry: &&Value| (self.is_own_entry(entry) || is_inherited(entry)) && is_same_version(entry, live);
         let own = managed_entries(live).filter(is_taken);
         let mut set = own.map(inheritable_fields).reduce(|all, set| all.union(&set)).unwrap_or_default().union(stale);
+        exclude_namespace_protection(&mut set, live);
         if let Some(path) = self.preserved_replicas {
             set.remove(&path.names());
         }
@@ -212,6 +215,16 @@ impl Adopter<'_> {
             && next_entries.iter().all(|entry| current.iter().any(|first| are_entries_equal(first, entry)));
         // The API server treats an empty list as "unchanged".
         (!is_same && !next_entries.is_empty()).then_some(next_entries)
+    }
+}
+
+/// Excludes the annotations that keep other tools from deleting a Namespace, so that a rollout never removes them. The
+/// member chart relies on them for the namespaces that it creates.
+fn exclude_namespace_protection(set: &mut FieldSet, live: &Value) {
+    if live["kind"] == "Namespace" {
+        for (key, _) in NO_PRUNE_ANNOTATIONS {
+            set.remove(&["metadata", "annotations", key]);
+        }
     }
 }
 

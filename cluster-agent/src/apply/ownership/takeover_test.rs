@@ -325,3 +325,15 @@ fn dropped_container_is_removed_with_fields_of_others() {
         path_strings(&adoption.stale_fields)
     );
 }
+
+#[test]
+fn namespace_keeps_the_annotation_that_prevents_its_deletion() {
+    let entry = json!({"manager": HELM, "operation": "Apply", "fieldsV1": {"f:metadata": {
+        "f:labels": {"f:a": {}}, "f:annotations": {"f:helm.sh/resource-policy": {}}}}});
+    let live = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a", "managedFields": [entry],
+        "labels": {"a": "b"}, "annotations": {"helm.sh/resource-policy": "keep"}}});
+    let predicted_new = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}});
+    let adoption = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
+    let owned = adoption.managed_fields.unwrap().iter().map(entry_fields).collect::<Vec<_>>();
+    assert_eq!(owned.iter().flat_map(path_strings).collect::<Vec<_>>(), [".metadata.labels.a"]);
+}
