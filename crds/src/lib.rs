@@ -22,7 +22,7 @@ pub mod yaml;
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
 pub use api::plan::{
     BackTest, BackTestExample, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric,
-    PlannedObject, PlannedStep,
+    PlannedObject, PlannedStep, PlannedVariables,
 };
 pub use api::runs::{
     DecisionRecord, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails, RunList, RunRecord,
@@ -77,6 +77,9 @@ pub use v1alpha1::payload::images::{IfMissing, WorkloadKind, WorkloadPayload, im
 pub use v1alpha1::payload::manifest::{AssignedManifests, Manifest, Manifests};
 pub use v1alpha1::payload::overrides::{Override, PatchOp, PatchOperation, PatchTarget};
 pub use v1alpha1::payload::secret::SecretError;
+pub use v1alpha1::payload::substitution::{
+    MAX_VARIABLES, MAX_VARIABLES_BYTES, Substitution, SubstitutionError, has_variable, is_variable_name,
+};
 pub use v1alpha1::payload::{Content, FullPayload, Payload, Revision};
 pub use v1alpha1::rollout::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, OnNewRevision, Rollback, RollbackMode,

@@ -181,8 +181,13 @@ pub fn desired_state(
     let spec = &assignment.spec;
     if assignment.effective_intent() != Intent::Rollback {
         let manifests = spec.manifests.as_ref();
-        let mut objects: Vec<DesiredObject> =
-            assignment.manifests().map(|manifest| DesiredObject::from_manifest(&manifest)).collect();
+        let mut objects = Vec::new();
+        if let Some(all) = manifests {
+            let mut substitution = crds::Substitution::new(&all.variables, crds::Substitution::MANIFESTS_LIMIT);
+            for manifest in assignment.manifests() {
+                objects.push(DesiredObject::from_manifest(&substitute(manifest, &mut substitution)?));
+            }
+        }
         if let Some(fields) = manifests.and_then(|all| all.fields.as_ref()) {
             objects.push(fields::desired_patch(fields).map_err(Rejection::Invalid)?);
         }
@@ -213,6 +218,16 @@ pub fn desired_state(
         }),
         None => Err(Rejection::SnapshotLost { location: location.to_owned() }),
     }
+}
+
+/// Replaces the variables in a manifest. The object must stay the one that the policy check saw when it was read.
+fn substitute(mut manifest: Manifest, substitution: &mut crds::Substitution<'_>) -> Result<Manifest, Rejection> {
+    let object = manifest.object();
+    substitution.apply(&mut manifest.0).map_err(|error| Rejection::Invalid(format!("{object}: {error}")))?;
+    if manifest.object() != object {
+        return Err(Rejection::Invalid(format!("{object}: variables are not allowed in the identity of an object")));
+    }
+    Ok(manifest)
 }
 
 /// Returns true if nothing can have been applied since the snapshot with this ID.

@@ -40,6 +40,9 @@ pub struct PlanResponse {
     /// The content delivered to each group of members, starting with the members that have no overrides.
     #[serde(default)]
     pub delivers: Vec<PlannedContent>,
+    /// The values of `spec.substitute`, for up to 100 groups of members. `delivers` is resolved only for these members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub variables: Vec<PlannedVariables>,
     /// The reason that the rollout would not start. Unset if it would start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_on: Option<WaitingOnStatus>,
@@ -71,6 +74,15 @@ pub struct PlannedContent {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<PlannedObject>,
     /// The members that receive exactly this content, in rollout order.
+    pub members: Vec<String>,
+}
+
+/// The values of `spec.substitute` for one group of members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedVariables {
+    /// The values by variable name.
+    pub values: BTreeMap<String, String>,
+    /// The members that have exactly these values, in rollout order.
     pub members: Vec<String>,
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod images;
 pub(crate) mod manifest;
 pub(crate) mod overrides;
 pub(crate) mod secret;
+pub(crate) mod substitution;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,6 +37,9 @@ pub struct Payload {
     /// Custom health checks that replace the agents' built-in checks for some kinds. Not used with image payloads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub health_check_exprs: Vec<HealthCheckExpr>,
+    /// The variables, and the templates of their per-member values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub substitute: BTreeMap<String, String>,
 }
 
 /// The content of a payload.
@@ -147,7 +151,9 @@ impl Payload {
     pub fn api_level(&self) -> i32 {
         match &self.content {
             Content::Images(_) => crate::FIRST_API_LEVEL,
-            Content::Manifests(manifests) if manifests.artifact.is_some() => crate::PACKAGES_API_LEVEL,
+            Content::Manifests(manifests) if manifests.artifact.is_some() || !self.substitute.is_empty() => {
+                crate::PACKAGES_API_LEVEL
+            }
             Content::Manifests(_) => crate::MANIFESTS_API_LEVEL,
             Content::Fields(fields) if fields.location.is_member() => crate::FIELDS_API_LEVEL,
             Content::Fields(_) => crate::HUB_API_LEVEL,
@@ -158,7 +164,7 @@ impl Payload {
 /// Creates a payload without overrides.
 impl From<Content> for Payload {
     fn from(content: Content) -> Self {
-        Self { content, overrides: Vec::new(), health_check_exprs: Vec::new() }
+        Self { content, overrides: Vec::new(), health_check_exprs: Vec::new(), substitute: BTreeMap::new() }
     }
 }
 
@@ -183,7 +189,7 @@ impl Revision {
 
     /// Computes the revision of a payload.
     pub fn of(payload: &Payload) -> Self {
-        let Payload { content, overrides, health_check_exprs } = payload;
+        let Payload { content, overrides, health_check_exprs, substitute } = payload;
         let mut text = match content {
             // `if_missing` is excluded because it has no effect on members that have the workload.
             Content::Images(WorkloadPayload { kind, namespace, name, images, if_missing: _ }) => {
@@ -205,6 +211,9 @@ impl Revision {
         }
         if !health_check_exprs.is_empty() {
             text.push_str(&serde_json::to_string(health_check_exprs).unwrap_or_default());
+        }
+        if !substitute.is_empty() {
+            text.push_str(&serde_json::to_string(substitute).unwrap_or_default());
         }
         Self(short_sha256(&text).into())
     }

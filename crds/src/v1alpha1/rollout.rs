@@ -1,11 +1,14 @@
 //! `ClusterScopeRollout`: the progressive delivery of one change across a fleet of clusters.
 
+use std::collections::BTreeMap;
+
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::canary::Canary;
 use super::duration::duration_schema;
+use super::payload::substitution::variables_schema;
 use super::payload::{Content, Payload};
 use crate::{
     Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests,
@@ -100,6 +103,17 @@ pub struct ClusterScopeRolloutSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub overrides: Vec<Override>,
+    /// Variables with a value per cluster, by name, for example `MIRROR: "{{annotations.mirror}}"`. A value is text that
+    /// can contain `{{cluster}}`, `{{labels.KEY}}` and `{{annotations.KEY}}`, which refer to the `MemberCluster`. It
+    /// replaces `${NAME}` in images and in the strings of workload.set, manifests, artifact and overrides. Undeclared
+    /// variables are left unchanged. Variables are not allowed in apiVersion, kind, metadata.name, metadata.namespace,
+    /// map keys, paths or hook annotations. A cluster that lacks a value is not updated (reason PlaceholderUnresolved).
+    /// Values are resolved when a cluster is assigned the revision, so later changes to the `MemberCluster` take effect
+    /// in the next run. This field is part of the payload, so changing it starts a new run. Names consist of letters,
+    /// digits and underscores. At most 32 entries and 4 KiB as JSON.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "variables_schema")]
+    pub substitute: BTreeMap<String, String>,
     /// How the change progresses across the clusters.
     pub rollout_strategy: RolloutStrategy,
     /// The metrics that are measured during each pause and the soak, and their success conditions. If unset, the
@@ -384,7 +398,12 @@ impl Payload {
             Content::Images(_) => Vec::new(),
             Content::Manifests(_) | Content::Fields(_) => spec.health_check_exprs.clone(),
         };
-        Some(Self { content, overrides: spec.overrides.clone(), health_check_exprs })
+        Some(Self {
+            content,
+            overrides: spec.overrides.clone(),
+            health_check_exprs,
+            substitute: spec.substitute.clone(),
+        })
     }
 }
 

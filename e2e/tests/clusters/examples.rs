@@ -33,6 +33,8 @@ enum Check {
     Window,
     /// The run succeeds.
     Succeeds,
+    /// Each member gets the image from its own mirror.
+    Mirrors,
     Manifests,
     ArgoCd,
     Agentless,
@@ -44,7 +46,7 @@ enum Check {
 type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 12] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 13] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
@@ -52,6 +54,7 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 12] = [
     ("drift.yaml", Check::Image),
     ("hooks.yaml", Check::Succeeds),
     ("manifests.yaml", Check::Manifests),
+    ("per-cluster-values.yaml", Check::Mirrors),
     ("queue.yaml", Check::Image),
     ("rbac.yaml", Check::Rbac),
     ("rollback.yaml", Check::Image),
@@ -133,6 +136,7 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
         // A unique name keeps the runs out of other tests' history. A unique tag makes each example update pods.
         let name = format!("example-{}", file.trim_end_matches(".yaml"));
         let image = format!("registry.example.com/checkout:v2.{name}");
+        let image = if matches!(check, Check::Mirrors) { "${MIRROR}/checkout:v2".to_owned() } else { image };
         if !matches!(check, Check::Agentless | Check::Rbac) {
             manifest = adapt_rollouts(&manifest, &name, &image, pause_seconds);
         }
@@ -170,6 +174,7 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
             }
             Check::Succeeds => drop(wait_for_phase(playground, &name, Phase::Succeeded).await),
             Check::Manifests => check_manifests(playground, &name).await,
+            Check::Mirrors => crate::variables::check_mirrors(playground, &name).await,
             Check::ArgoCd => check_argo_cd(playground, &name).await,
             Check::Agentless => check_agentless(playground).await,
             Check::Rbac => check_rbac(playground).await,

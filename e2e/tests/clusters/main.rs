@@ -67,3 +67,4 @@ mod tutorials;
 mod two_members;
 mod unreachable;
 mod untrusted_clients;
+mod variables;

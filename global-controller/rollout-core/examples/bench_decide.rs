@@ -46,6 +46,7 @@ impl Fleet {
         let facts = MemberInfo {
             binding: crds::Binding::default(),
             mismatch: None,
+            annotations: [].into(),
             labels: [("env".to_owned(), "prod".to_owned())].into(),
             reachable: Reachability::Reachable,
             cordoned: false,

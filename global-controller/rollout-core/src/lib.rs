@@ -91,7 +91,7 @@ pub use model::target::{Target, TargetError};
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
-pub use planning::impact::{Impact, member_impact};
+pub use planning::impact::{Impact, annotations_read, member_impact};
 pub use planning::selection::{MemberSelection, select_members};
 pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};
 pub use progress::reports::MemberProblem;

@@ -2,18 +2,20 @@
 
 pub(crate) mod backtest;
 mod preflight;
+mod variables;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{
-    Content, FieldValue, FieldsPayload, GateMode, IMPLICIT_STAGE, Manifests, ObjectRef, Override, PlanResponse,
-    PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, WaitingOnStatus,
+    AssignedManifests, Content, FieldValue, GateMode, IMPLICIT_STAGE, Manifests, ObjectRef, Override, PlanResponse,
+    PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables, WaitingOnStatus,
 };
 
 use crate::analysis::{NO_REQUESTS_MESSAGE, missing_source};
 use crate::common::format;
 use crate::decide::{new_run, would_restore};
+use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
@@ -45,7 +47,8 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     };
     plan.notes.extend(rollout.hooks.describe_excluded(usize::MAX));
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
-    plan.delivers = planned_content(payload, &members, inputs);
+    variables::add_values(&payload.content, &members, inputs, &mut plan);
+    plan.delivers = planned_content(payload, &members, &plan.variables, inputs);
     if would_restore(state, rollout, &members, inputs) {
         plan.notes.push(REVERT_NOTE.to_owned());
         return plan;
@@ -68,6 +71,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         plan.notes.push(format!("the analysis continues for {window} after the run succeeds (rollback.window)"));
     }
     plan.notes.extend(plan_notes(rollout, &members, &waves, inputs));
+    variables::report_missing(&payload.content, &members, inputs, &mut plan);
     plan.notes.extend(unmatched_overrides(payload, &members, inputs));
     plan.warnings.extend(unlabeled_for_overrides(payload, &members, inputs));
     plan
@@ -157,7 +161,13 @@ fn with_rollout(inputs: &Inputs, rollout: &Arc<Rollout>) -> Inputs {
 }
 
 /// Groups the members by the content they receive. The group without overrides comes first, even if it is empty.
-fn planned_content(payload: &Payload, members: &[String], inputs: &Inputs) -> Vec<PlannedContent> {
+/// Images and fields are resolved for the members in `variables`.
+fn planned_content(
+    payload: &Payload,
+    members: &[String],
+    variables: &[PlannedVariables],
+    inputs: &Inputs,
+) -> Vec<PlannedContent> {
     let base = match &payload.content.content {
         Content::Images(workload) => PlannedContent { images: workload.images.clone(), ..PlannedContent::default() },
         Content::Manifests(manifests) => {
@@ -165,31 +175,46 @@ fn planned_content(payload: &Payload, members: &[String], inputs: &Inputs) -> Ve
             PlannedContent { objects, ..PlannedContent::default() }
         }
         Content::Fields(fields) => {
-            PlannedContent { objects: vec![planned_fields(fields, &fields.set)], ..PlannedContent::default() }
+            PlannedContent { objects: vec![planned_fields(&fields.object, &fields.set)], ..PlannedContent::default() }
         }
     };
-    let mut groups = vec![base];
+    let resolved: BTreeSet<&String> = variables.iter().flat_map(|group| &group.members).collect();
+    let (payload, mut groups, mut indexes) = (&payload.content, vec![base], BTreeMap::new());
     for member in members {
-        let labels = inputs.labels_of(member);
-        let images = payload.content.images_for(member, labels);
-        let objects = match &payload.content.content {
-            Content::Images(_) => Vec::new(),
-            Content::Manifests(manifests) => {
-                let for_member = payload.content.overrides_for(member, labels);
-                planned_objects(manifests, &payload.content.overrides, &for_member)
-            }
-            Content::Fields(fields) => vec![planned_fields(fields, &payload.content.fields_for(member, labels))],
+        let content = if resolved.contains(member) {
+            inputs.content_for(payload, member)
+        } else {
+            MemberContent::unresolved(payload, member, inputs.labels_of(member))
         };
-        match groups.iter_mut().find(|group| group.images == images && group.objects == objects) {
-            Some(group) => group.members.push(member.clone()),
-            None => groups.push(PlannedContent { images, objects, members: vec![member.clone()] }),
-        }
+        let index = *indexes.entry(content.hash()).or_insert_with(|| {
+            let new = describe_content(payload, content);
+            groups.iter().position(|group| group.images == new.images && group.objects == new.objects).unwrap_or_else(
+                || {
+                    groups.push(new);
+                    groups.len() - 1
+                },
+            )
+        });
+        groups[index].members.push(member.clone());
     }
     groups
 }
 
-fn planned_fields(fields: &FieldsPayload, set: &[FieldValue]) -> PlannedObject {
-    PlannedObject { object: fields.object.clone(), patches: set.iter().map(ToString::to_string).collect() }
+fn describe_content(payload: &crds::Payload, content: MemberContent) -> PlannedContent {
+    let mut planned = PlannedContent::default();
+    match content {
+        MemberContent::Workload(workload) => planned.images = workload.images,
+        MemberContent::Manifests(AssignedManifests { fields, overrides, .. }) => {
+            let objects = payload.manifests().map(|all| planned_objects(all, &payload.overrides, &overrides));
+            planned.objects = objects.unwrap_or_default();
+            planned.objects.extend(fields.map(|fields| planned_fields(&fields.object, &fields.set)));
+        }
+    }
+    planned
+}
+
+fn planned_fields(object: &ObjectRef, set: &[FieldValue]) -> PlannedObject {
+    PlannedObject { object: object.clone(), patches: set.iter().map(ToString::to_string).collect() }
 }
 
 fn planned_objects(manifests: &Manifests, overrides: &[Override], for_member: &[i32]) -> Vec<PlannedObject> {

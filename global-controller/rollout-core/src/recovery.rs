@@ -337,6 +337,7 @@ impl RecoverySources<'_> {
                 Content::Fields(fields) => fields.set.clear(),
             }
             payload.overrides.clear();
+            payload.substitute.clear();
             Some(payload)
         })
     }
@@ -388,8 +389,8 @@ impl RecoverySources<'_> {
     }
 }
 
-/// Reconstructs a payload from an assignment. The result is complete if the payload has no overrides. For manifests it
-/// only identifies the objects, and its hash is unknown.
+/// Reconstructs a payload from an assignment. The result is complete if the payload has no overrides or variables.
+/// For manifests it only identifies the objects, and its hash is unknown.
 fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
     let spec = &assignment.spec;
     if let Some(AssignedFields { object, set }) = spec.manifests.as_ref().and_then(|all| all.fields.clone()) {

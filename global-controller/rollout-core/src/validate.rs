@@ -8,6 +8,7 @@ mod manifests;
 mod objects;
 mod overrides;
 mod pipeline;
+mod variables;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use crds::{
     SelectorOperator, WaveOrder, is_dns_label, millis_from_time, truncate_middle,
 };
 
+use crate::model::content::is_valid_image;
 use crate::{FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout};
 
 /// The maximum progress deadline: one day.
@@ -28,8 +30,6 @@ const MAX_TARGETS: usize = 512;
 const MAX_DEPENDENCIES: usize = 16;
 /// The maximum number of container images in one payload.
 const MAX_IMAGES: usize = 32;
-/// The maximum length of an image reference, in bytes.
-const MAX_IMAGE_BYTES: usize = 512;
 /// The maximum length of a label key, in bytes: a DNS subdomain, a slash and a name.
 const MAX_LABEL_KEY_BYTES: usize = 317;
 /// The maximum number of `matchLabels`, and of `matchExpressions`, in a selector.
@@ -83,6 +83,7 @@ pub fn validate_with_artifact(
     let (history_limit, max) =
         (i64::from(spec.revision_history_limit), i64::try_from(MAX_PAST_RUNS).unwrap_or(i64::MAX));
     problems.check_range("spec.revisionHistoryLimit", history_limit, 1, max);
+    variables::check_substitute(spec, &mut problems);
     if let Some(workload) = &spec.workload {
         workload::check_workload(workload, &mut problems);
     }
@@ -231,9 +232,8 @@ fn check_images(field: &str, images: &BTreeMap<String, String>, problems: &mut P
     problems.check_count(field, images.len(), 1..=MAX_IMAGES, "must name 1 to 32 containers");
     for (container, image) in images {
         problems.check_dns_label(&format!("{field} (key)"), container);
-        let is_valid = (1..=MAX_IMAGE_BYTES).contains(&image.len()) && !image.chars().any(char::is_whitespace);
         problems.require(
-            is_valid,
+            is_valid_image(image),
             &format!("{field}.{container}"),
             image,
             "must be an image of 1 to 512 characters without spaces",

@@ -160,3 +160,20 @@ fn rule_61_member_change_affects_only_the_rollouts_that_read_it() {
         assert_eq!(Vec::from_iter(tracker.affected_rollouts(&caches, &bus::DirtySet::default())), expected, "{labels}");
     }
 }
+
+#[test]
+fn rule_66_unread_annotation_on_every_member_affects_no_rollout() {
+    let (caches, mut names) = (caches(&[]), member_names(300));
+    names.push("hub".to_owned());
+    let spec = json!({"targetClusters": ["m000"], "substitute": {"SITE": "{{annotations.site}}"}});
+    caches.hub.update(|hub| hub.populate(vec![crate::testing::objects::checkout(&json!({"spec": spec}))], &[]));
+    let mut tracker = changes::ChangeTracker::default();
+    for (key, expected) in [("joined", 1), ("heartbeat", 0), ("site", 1)] {
+        for name in &names {
+            let mut member = MemberCluster::new(name, MemberClusterSpec::default());
+            member.metadata.annotations = Some([(key.to_owned(), "x".to_owned())].into());
+            caches.hub.update(|hub| hub.put(member));
+        }
+        assert_eq!(tracker.affected_rollouts(&caches, &bus::DirtySet::default()).len(), expected, "{key}");
+    }
+}

@@ -1,8 +1,9 @@
 //! Maps notifications to the rollouts that they affect (rule 61).
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use rollout_core::{DesiredState, Impact, Map, MemberInfo, RolloutState, member_impact};
+use rollout_core::{DesiredState, Impact, Map, MemberInfo, RolloutState, annotations_read, member_impact};
 
 use super::Caches;
 use super::bus::DirtySet;
@@ -21,7 +22,17 @@ impl ChangeTracker {
     /// Returns the UIDs of the rollouts whose decisions or status may differ after the changes in `dirty`.
     pub fn affected_rollouts(&mut self, caches: &Caches, dirty: &DirtySet) -> BTreeSet<String> {
         let before = std::mem::replace(&mut self.members, caches.member_facts());
-        let changes: Vec<_> = self.members.changes_since(&before).take(MAX_CHECKED_CHANGES).collect();
+        // Other tools may keep rewriting an annotation on all members.
+        let read = LazyCell::new(|| {
+            let mut keys = BTreeSet::new();
+            visit_rollouts(caches, |_, state, desired| keys.extend(annotations_read(state, desired)));
+            keys
+        });
+        let is_relevant = |(old, new): (&MemberInfo, &MemberInfo)| {
+            old.annotations == new.annotations || old.with_annotations(&read) != new.with_annotations(&read)
+        };
+        let changes = self.members.changes_since(&before).filter(|(_, old, new)| old.zip(*new).is_none_or(is_relevant));
+        let changes: Vec<_> = changes.take(MAX_CHECKED_CHANGES).collect();
         let mut uids = dirty.rollouts.clone();
         let has_hub_changed = changes.iter().any(|(name, ..)| **name == caches.hub.hub_member_name);
         if dirty.everything || dirty.leader || has_hub_changed || changes.len() == MAX_CHECKED_CHANGES {
@@ -34,13 +45,14 @@ impl ChangeTracker {
             uids.extend(caches.mirror.read().rollouts_watching_alerts().cloned());
         }
         if !changes.is_empty() {
-            let (deleted, unstarted) = (DesiredState::Deleted { generation: 0 }, RolloutState::new("", ""));
-            uids.extend(caches.rollout_uids().into_iter().filter(|uid| {
-                let (hub, mirror) = (caches.hub.read(), caches.mirror.read());
-                let desired = hub.rollout_by_uid(uid).map_or(&deleted, |object| object.desired());
-                let state = mirror.rollout(uid).map_or(&unstarted, |stored| &stored.state);
-                changes.iter().any(|(name, old, new)| member_impact(state, desired, name, *old, *new) != Impact::None)
-            }));
+            visit_rollouts(caches, |uid, state, desired| {
+                if changes
+                    .iter()
+                    .any(|(name, old, new)| member_impact(state, desired, name, *old, *new) != Impact::None)
+                {
+                    uids.insert(uid);
+                }
+            });
         }
         uids
     }
@@ -48,5 +60,16 @@ impl ChangeTracker {
     /// Returns the facts as of the last call of [`Self::affected_rollouts`].
     pub fn members(&self) -> &Map<MemberInfo> {
         &self.members
+    }
+}
+
+/// Calls `visit` with the UID, state and spec of each rollout.
+fn visit_rollouts(caches: &Caches, mut visit: impl FnMut(String, &RolloutState, &DesiredState)) {
+    let (deleted, unstarted) = (DesiredState::Deleted { generation: 0 }, RolloutState::new("", ""));
+    for uid in caches.rollout_uids() {
+        let (hub, mirror) = (caches.hub.read(), caches.mirror.read());
+        let desired = hub.rollout_by_uid(&uid).map_or(&deleted, |object| object.desired());
+        let state = mirror.rollout(&uid).map_or(&unstarted, |stored| &stored.state);
+        visit(uid, state, desired);
     }
 }

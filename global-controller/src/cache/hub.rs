@@ -1,6 +1,7 @@
 //! In-memory cache of the hub's `ClusterScopeRollout`, `MemberCluster` and `RolloutAction` objects.
 
 pub(crate) mod actions;
+pub(super) mod annotations;
 pub(crate) mod artifacts;
 mod dependencies;
 mod kinds;

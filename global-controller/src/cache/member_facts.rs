@@ -10,6 +10,7 @@ use rollout_core::{Map, MemberInfo, Reachability};
 use tokio::time::Instant;
 
 use super::Caches;
+use super::hub::annotations::variable_annotations;
 use crate::cache::binding::BindingState;
 use crate::cache::bus::Notification;
 use crate::cache::bus::{Bus, Subscription};
@@ -98,6 +99,7 @@ impl Caches {
         let problem = blocking_problem(member, self.mirror.read().member(name)).map(|(_, message)| message);
         MemberInfo {
             labels,
+            annotations: variable_annotations(member.annotations()),
             problem,
             binding,
             mismatch,

@@ -198,6 +198,7 @@ impl Caches {
             let facts = MemberInfo {
                 binding: crds::Binding::default(),
                 mismatch: None,
+                annotations: BTreeMap::new(),
                 labels: BTreeMap::new(),
                 reachable: Reachability::Unreachable,
                 cordoned: false,
@@ -209,7 +210,9 @@ impl Caches {
             return (desired, member);
         };
         drop(hub);
-        (desired, Some(HubMember { name, info: self.facts_of(&member) }))
+        // Variables refer to the member that an object represents, never to the hub.
+        let info = MemberInfo { annotations: BTreeMap::new(), ..self.facts_of(&member) };
+        (desired, Some(HubMember { name, info }))
     }
 
     /// Returns the problem with a rollout's `spec.workload.location`, if there is one.

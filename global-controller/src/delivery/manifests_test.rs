@@ -23,6 +23,7 @@ fn full_payload() -> FullPayload {
         content: Content::Manifests(Manifests::of(&manifests)),
         overrides: vec![replace_override("/data/color"), replace_override("/no/such")],
         health_check_exprs: Vec::new(),
+        substitute: [].into(),
     };
     FullPayload { payload, manifests }
 }

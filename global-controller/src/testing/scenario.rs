@@ -42,6 +42,7 @@ impl Scenario {
         let member_info = MemberInfo {
             binding: crds::Binding::default(),
             mismatch: None,
+            annotations: [].into(),
             labels,
             reachable: Reachability::Reachable,
             cordoned: false,

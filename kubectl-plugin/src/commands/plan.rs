@@ -22,6 +22,8 @@ use crate::time::{format_age, format_duration, format_relative};
 
 /// Maximum number of cluster names listed per row.
 const MAX_NAMES: usize = 5;
+/// Maximum length of a variable's value in the table. JSON output has the whole value.
+const MAX_VALUE_CHARS: usize = 80;
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
     let AppliedObjects { rollouts, members, mut errors } = match &arguments.name {
@@ -93,6 +95,10 @@ fn format_plan(plan: &PlanResponse) -> String {
         text.push('\n');
         text.push_str(&format_variants(plan));
     }
+    if !plan.variables.is_empty() {
+        text.push('\n');
+        text.push_str(&format_variables(plan));
+    }
     // The gates of different steps usually differ only in their members, so each distinct gate is printed once
     // per stage.
     let mut printed_gates: Vec<(&str, &PlannedGate)> = Vec::new();
@@ -147,6 +153,22 @@ fn format_variants(plan: &PlanResponse) -> String {
     for entry in &plan.delivers {
         let content = if has_objects { format_patches(entry) } else { output::format_images(&entry.images) };
         lines.push([content, entry.members.len().to_string(), format_names(&entry.members)]);
+    }
+    align_columns(&lines, &[])
+}
+
+fn format_variables(plan: &PlanResponse) -> String {
+    let mut lines = vec![["VARIABLES", "CLUSTERS", "NAMES"].map(str::to_owned)];
+    for entry in &plan.variables {
+        let values = entry
+            .values
+            .iter()
+            .map(|(name, value)| format!("{name}={}", crds::truncate_middle(value, MAX_VALUE_CHARS).escape_debug()));
+        lines.push([
+            values.collect::<Vec<_>>().join(", "),
+            entry.members.len().to_string(),
+            format_names(&entry.members),
+        ]);
     }
     align_columns(&lines, &[])
 }

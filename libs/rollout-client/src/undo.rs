@@ -121,12 +121,12 @@ fn nothing_to_undo(rollout: &ClusterScopeRollout) -> anyhow::Error {
     anyhow!("nothing to undo: rollout {name} has no other accepted revision. {next_step}")
 }
 
-/// Builds the merge patch that restores the content, overrides and health checks. The other workload fields are
-/// immutable or not part of a payload.
+/// Builds the merge patch that restores the content, overrides, variables and health checks. The other workload fields
+/// are immutable or not part of a payload.
 ///
 /// The patch conflicts if the rollout was modified or recreated in the meantime.
 fn patch(rollout: &ClusterScopeRollout, FullPayload { payload, manifests }: &FullPayload) -> Value {
-    let Payload { content, overrides, health_check_exprs } = payload;
+    let Payload { content, overrides, health_check_exprs, substitute } = payload;
     let mut spec = match content {
         Content::Images(workload) => json!({"workload": {"images": images_patch(rollout, &workload.images)}}),
         Content::Manifests(_) => match payload.artifact() {
@@ -147,6 +147,9 @@ fn patch(rollout: &ClusterScopeRollout, FullPayload { payload, manifests }: &Ful
     spec["overrides"] = json!((!overrides.is_empty()).then_some(overrides));
     if !health_check_exprs.is_empty() || !rollout.spec.health_check_exprs.is_empty() {
         spec["healthCheckExprs"] = json!((!health_check_exprs.is_empty()).then_some(health_check_exprs));
+    }
+    for name in rollout.spec.substitute.keys().chain(substitute.keys()) {
+        spec["substitute"][name] = json!(substitute.get(name));
     }
     json!({"metadata": {"uid": rollout.uid(), "resourceVersion": rollout.resource_version()}, "spec": spec})
 }

@@ -41,6 +41,17 @@ fn apply_prunes_objects_of_earlier_revisions() {
 }
 
 #[test]
+fn rule_66_variables_cannot_rename_objects_or_exhaust_memory() {
+    let is_accepted = |names: &[&str]| {
+        let objects: Vec<_> = names.iter().map(|name| config_map(name, json!({"x": "${A}".repeat(200)}))).collect();
+        let mut assignment = manifest_assignment(&objects);
+        assignment.spec.manifests.as_mut().unwrap().variables.insert("A".to_owned(), "a".repeat(4_000));
+        desired_state(&reported_assignment(&assignment, None), &state(), "").is_ok()
+    };
+    assert_eq!([is_accepted(&["a"]), is_accepted(&["a", "b"]), is_accepted(&["${A}"])], [true, false, false]);
+}
+
+#[test]
 fn rule_42_lost_manifests_prune_nothing() {
     for intent in [Intent::Observe, Intent::Apply] {
         let mut lost = manifest_assignment(&[]);

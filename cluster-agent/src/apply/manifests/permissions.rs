@@ -22,7 +22,9 @@ impl Applier {
             return Ok(None);
         }
         let mut required = RequiredPermissions::default();
-        for manifest in assignment.manifests() {
+        for mut manifest in assignment.manifests() {
+            // Computing the desired state reports a substitution that fails.
+            let _ = assignment.spec.manifests.as_ref().map(|all| manifest.substitute(&all.variables));
             // No value allows such an object, and its own rejection says so.
             if self.policy.check_object(&manifest.object()).is_some() {
                 return Ok(None);

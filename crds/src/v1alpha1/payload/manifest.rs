@@ -1,13 +1,15 @@
 //! Manifest payloads, as written in a rollout, stored on the hub and assigned to a member.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::artifact::Artifact;
 use super::hook::{self, Hook};
+use super::substitution::{Substitution, SubstitutionError, variables_schema};
 use crate::common::copy_on_write::CopyOnWrite;
 use crate::{AssignedFields, HealthCheckExpr, ObjectRef, Override, short_sha256};
 
@@ -17,6 +19,11 @@ use crate::{AssignedFields, HealthCheckExpr, ObjectRef, Override, short_sha256};
 pub struct Manifest(pub Value);
 
 impl Manifest {
+    /// Replaces the variables in this object. To limit the growth of several objects together, use [`Substitution`].
+    pub fn substitute(&mut self, variables: &BTreeMap<String, String>) -> Result<(), SubstitutionError> {
+        Substitution::new(variables, Substitution::MANIFESTS_LIMIT).apply(&mut self.0)
+    }
+
     /// Returns a reference to this object. Fields that are missing or are not strings become empty.
     pub fn object(&self) -> ObjectRef {
         let string_at = |pointer: &str| self.0.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -40,7 +47,8 @@ impl Manifest {
     }
 }
 
-/// Accepts any object, because only the member's API server knows its schema.
+/// Accepts any object, because only the member's API server knows its schema. It is not an embedded resource, in which
+/// the API server would reject a variable as a label value.
 impl JsonSchema for Manifest {
     fn schema_name() -> std::borrow::Cow<'static, str> {
         "Manifest".into()
@@ -51,9 +59,33 @@ impl JsonSchema for Manifest {
     }
 
     fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        let string =
+            |description: &str, max: usize| json!({"description": description, "type": "string", "maxLength": max});
+        let strings = |description: &str| {
+            // Kubernetes limits the annotations of an object to 256 KiB.
+            let value = json!({"type": "string", "maxLength": 256 * 1024});
+            json!({"description": description, "type": "object", "maxProperties": 4096, "additionalProperties": value})
+        };
+        // The API server drops the declared fields if they are null, as they often are in generated manifests.
         schemars::json_schema!({
             "type": "object",
-            "x-kubernetes-embedded-resource": true,
+            "required": ["apiVersion", "kind"],
+            "properties": {
+                "apiVersion": string("The API group and version of the object.", 317),
+                "kind": string("The kind of the object.", 63),
+                "metadata": {
+                    "description": "The metadata of the object.",
+                    "type": "object",
+                    "properties": {
+                        "name": string("The name of the object.", 253),
+                        "namespace": string("The namespace of the object. Omit it for cluster-scoped kinds.", 63),
+                        "labels": strings("The labels of the object."),
+                        "annotations": strings("The annotations of the object."),
+                        "creationTimestamp": string("Must be omitted or null.", 64),
+                    },
+                    "x-kubernetes-preserve-unknown-fields": true,
+                },
+            },
             "x-kubernetes-preserve-unknown-fields": true,
         })
     }
@@ -102,14 +134,19 @@ impl fmt::Display for Manifests {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedManifests {
-    /// The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and the overrides that
-    /// apply to this cluster. For Rollback, the name of the snapshot in previous, which the agent stores.
+    /// The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and this cluster's
+    /// overrides and variables. For Rollback, the name of the snapshot in previous, which the agent stores.
     #[schemars(length(max = 64))]
     pub hash: String,
     /// The zero-based indexes of the rollout's overrides that apply to this cluster. At most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub overrides: Vec<i32>,
+    /// This cluster's values of the rollout's variables, by name. The agent replaces `${NAME}` in the strings of the
+    /// objects. At most 32.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "variables_schema")]
+    pub variables: BTreeMap<String, String>,
     /// Whether to take ownership of fields that another field manager owns. If false, a conflict prevents the apply,
     /// and the outcome is Rejected with the field and manager in the message. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -140,6 +177,16 @@ pub struct AssignedManifests {
 }
 
 impl AssignedManifests {
+    /// Adds a member's values to an assignment of manifests, and to its hash.
+    #[must_use]
+    pub fn with_variables(self, variables: BTreeMap<String, String>) -> Self {
+        if variables.is_empty() {
+            return self;
+        }
+        let hash = short_sha256(&format!("{}\n{}", self.hash, serde_json::to_string(&variables).unwrap_or_default()));
+        Self { hash, variables, ..self }
+    }
+
     /// Creates an assignment of individual fields.
     pub fn from_fields(fields: AssignedFields) -> Self {
         // Serializing plain data cannot fail.

@@ -15,7 +15,7 @@ use super::{advance, build_assignment, gate, late_rollback};
 use crate::analysis::Preflight;
 use crate::model::campaign::CampaignKind;
 use crate::progress::reports::current_report;
-use crate::progress::tally::{MemberCategory, Tally, earlier_rollback_deadline};
+use crate::progress::tally::{MemberCategory, Tally, earlier_rollback_deadline, lacks_variable};
 use crate::recovery::belongs_to_run;
 use crate::{AssignmentPolicy, MemberPhase, MemberRecord, Rollout, Run, RunPhase, UpdateStatus};
 
@@ -83,7 +83,9 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
         next_position = position + 1;
         let record = draft.state.members.get(name);
         let phase = record.map_or(MemberPhase::Planned, |record| run.phase_of(record));
-        if !matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing) {
+        let is_outdated = phase == MemberPhase::Observing && draft.inputs.has_outdated_observation(run, name);
+        let needs_observe = is_outdated || matches!(phase, MemberPhase::Planned | MemberPhase::Withdrawing);
+        if !needs_observe || lacks_variable(run, name, record, draft.inputs) {
             continue;
         }
         let is_unchanged = record.is_none_or(|record| {
@@ -95,6 +97,11 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
         // overwrite them.
         let is_assignable = draft.inputs.has_uploaded(name) && !draft.inputs.is_agent_too_old(run, name);
         if !is_allowed || !is_assignable || has_earlier_rollback(draft, run, name) {
+            continue;
+        }
+        // The assignment may just have been reissued, and a decision writes only one per member.
+        if is_outdated && draft.changed_members.contains(name) {
+            draft.has_more = true;
             continue;
         }
         if !draft.reserve_member(name) {
@@ -121,7 +128,7 @@ fn start_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str
             MemberPhase::RollingBack { since: draft.inputs.now }
         };
         build_assignment::roll_back(draft, kind, run, name, phase);
-    } else if has_observe_assignment(draft, run, name) {
+    } else if has_observe_assignment(draft, run, name) && !draft.inputs.has_outdated_observation(run, name) {
         // The member was skipped for lacking the workload and now has it. Its report is already available.
         draft.update_record(kind, name, |record| record.phase = MemberPhase::Observing);
         draft.has_more = true;

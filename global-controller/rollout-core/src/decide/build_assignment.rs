@@ -5,12 +5,13 @@
 //! set when the decision is committed.
 
 use crds::{
-    AssignedFields, AssignedManifests, AssignedRollout, AssignedWorkload, Content, Fence, Intent, OnBehalfOf,
-    OnDeadline, OnDrift, PreviousState, RolloutAssignmentSpec, WorkloadObservation,
+    AssignedManifests, AssignedRollout, Fence, Intent, OnBehalfOf, OnDeadline, OnDrift, PreviousState,
+    RolloutAssignmentSpec, WorkloadObservation,
 };
 
 use super::draft::Draft;
 use crate::model::campaign::CampaignKind;
+use crate::model::content::MemberContent;
 use crate::model::decision::Command;
 use crate::progress::rollback::convert_to_rollback;
 use crate::{AssignmentPolicy, MemberPhase, Outage, Reachability, Run, UpdateStatus};
@@ -24,6 +25,9 @@ pub(super) fn observe(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name
     draft.update_record(kind, name, |record| {
         if !keeps_previous {
             record.accepted_hash = accepted_hash;
+        }
+        if (record.phase, record.updated) == (MemberPhase::Observing, UpdateStatus::No) {
+            record.forget_previous();
         }
         record.phase = MemberPhase::Observing;
         record.policy = policy;
@@ -110,7 +114,7 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolic
 }
 
 /// Returns whether a member has been healthy with exactly the content that it gets in `run`, a run of the accepted
-/// revision. Labels may have changed since, so that other overrides apply.
+/// revision. Labels may have changed since, so that other overrides or values apply.
 pub(super) fn has_run_content(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
     let is_same = |hash| build_spec(draft, run, name, Intent::Apply, None).content_hash() == Some(hash);
     // After a store loss, only the previous state is known.
@@ -141,24 +145,13 @@ fn build_spec(
     previous: Option<PreviousState>,
 ) -> RolloutAssignmentSpec {
     let header = &draft.state.header;
-    let (workload, manifests) = match &run.payload.content {
-        Content::Images(workload) => {
-            let images = draft.inputs.images_for(run, member);
-            let (kind, namespace, name) = (workload.kind, workload.namespace.clone(), workload.name.clone());
-            (Some(AssignedWorkload { kind, namespace, name, images }), None)
-        }
-        Content::Manifests(manifests) => {
-            let overrides = run.payload.overrides_for(member, draft.inputs.labels_of(member));
+    let (workload, manifests) = match draft.inputs.content_for(&run.payload, member) {
+        MemberContent::Workload(workload) => (Some(workload), None),
+        MemberContent::Manifests(assigned) => {
             let health_check_exprs = run.payload.health_check_exprs.clone();
-            let assigned = AssignedManifests::of(manifests, &run.payload.overrides, overrides);
-            let skip_hooks = run.is_restoring() || accepted_hash(draft, member).as_ref() == Some(&assigned.hash);
+            let skip_hooks = assigned.fields.is_none()
+                && (run.is_restoring() || accepted_hash(draft, member).as_ref() == Some(&assigned.hash));
             (None, Some(AssignedManifests { skip_hooks, health_check_exprs, ..assigned }))
-        }
-        Content::Fields(fields) => {
-            let set = run.payload.fields_for(member, draft.inputs.labels_of(member));
-            let health_check_exprs = run.payload.health_check_exprs.clone();
-            let assigned = AssignedManifests::from_fields(AssignedFields { object: fields.object.clone(), set });
-            (None, Some(AssignedManifests { health_check_exprs, ..assigned }))
         }
     };
     let hub_fields = run.payload.fields().filter(|fields| !fields.location.is_member());

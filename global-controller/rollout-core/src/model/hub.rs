@@ -1,6 +1,6 @@
 //! Hub state other than the rollout object: its members, and what is needed to detect a restore (rule 43).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::Scopes;
 use serde::{Deserialize, Serialize};
@@ -84,6 +84,9 @@ pub struct SeenSpec {
 pub struct MemberInfo {
     /// The labels of the `MemberCluster`.
     pub labels: BTreeMap<String, String>,
+    /// The annotations of the `MemberCluster` that `spec.substitute` can refer to.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
     /// The state of the connection to the member's agent.
     pub reachable: Reachability,
     /// Whether the member is cordoned, which excludes it from new waves.
@@ -119,6 +122,14 @@ pub enum Reachability {
 }
 
 impl MemberInfo {
+    /// Returns a copy that has only the annotations with these keys.
+    #[must_use]
+    pub fn with_annotations(&self, keys: &BTreeSet<String>) -> Self {
+        let mut info = self.clone();
+        info.annotations.retain(|key, _| keys.contains(key));
+        info
+    }
+
     /// Returns the value of a label, or an empty string if the member does not have it.
     pub(crate) fn label(&self, key: &str) -> &str {
         self.labels.get(key).map_or("", String::as_str)

@@ -179,19 +179,6 @@ impl Inputs {
         self.acting_member(member).is_none_or(|info| info.uploaded)
     }
 
-    /// Returns the images, by container, that a member receives in a run given its current labels.
-    pub(crate) fn images_for(&self, run: &Run, member: &str) -> BTreeMap<String, String> {
-        run.payload.images_for(member, self.labels_of(member))
-    }
-
-    /// Returns whether the observed `images` match those that the member receives in a run. Always false for manifests,
-    /// which the hub cannot verify.
-    pub(crate) fn runs_revision(&self, run: &Run, member: &str, images: &BTreeMap<String, String>) -> bool {
-        let desired = self.images_for(run, member);
-        run.payload.workload().is_some()
-            && desired.iter().all(|(container, image)| images.get(container) == Some(image))
-    }
-
     /// Returns the index of a member's stage in a run: the stage that assigned it the revision, or else the first one
     /// that matches it.
     pub(crate) fn stage_of(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> usize {

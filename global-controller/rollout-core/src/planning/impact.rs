@@ -1,8 +1,11 @@
 //! Determines how a change to one member affects a rollout, so that unaffected rollouts do no work (rule 61).
 
+use std::collections::BTreeSet;
+
 use crds::{ClusterSelector, Payload};
 
 use crate::gate::Analysis;
+use crate::model::variables::{Part, template_parts};
 use crate::{DesiredState, MemberInfo, Pipeline, Rollout, RolloutState, Run};
 
 /// What a change to a member can change in a rollout, in ascending order.
@@ -59,12 +62,15 @@ pub(crate) fn concerns_member(state: &RolloutState, desired: &DesiredState, name
 }
 
 fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {
-    let MemberInfo { labels, reachable, cordoned, uploaded, api_level, problem, binding, mismatch } = before;
+    let MemberInfo { labels, annotations, reachable, cordoned, uploaded, api_level, problem, binding, mismatch } =
+        before;
     let mut changed_keys =
         labels.keys().chain(after.labels.keys()).filter(|key| labels.get(*key) != after.labels.get(*key));
     let is_read = |key: &String| desired.rollout().is_none_or(|rollout| reads_label(state, rollout, key));
     if (cordoned, uploaded, api_level, binding) != (&after.cordoned, &after.uploaded, &after.api_level, &after.binding)
         || changed_keys.any(is_read)
+        || (*annotations != after.annotations
+            && annotations_read(state, desired).iter().any(|key| annotations.get(key) != after.annotations.get(key)))
     {
         return Impact::Plan;
     }
@@ -74,6 +80,15 @@ fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &Mem
     // A member that joined a finished stage enters the started waves once it is reachable.
     let has_waiting_joiner = state.run().is_some_and(|run| run.is_progressing() && run.next_catch_up_stage().is_some());
     if has_waiting_joiner { Impact::Plan } else { Impact::Progress }
+}
+
+/// Returns the keys of the member annotations that a rollout's decisions and status can depend on.
+pub fn annotations_read(state: &RolloutState, desired: &DesiredState) -> BTreeSet<String> {
+    let runs = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run).chain(state.successful_run());
+    let desired = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
+    let payloads = runs.map(|run| &run.payload).chain(desired).chain(state.history.payloads.values());
+    let key = |part: Part<'_>| if let Part::Annotation(key) = part { Some(key.to_owned()) } else { None };
+    payloads.flat_map(template_parts).filter_map(key).collect()
 }
 
 fn reads_label(state: &RolloutState, rollout: &Rollout, key: &str) -> bool {
@@ -107,6 +122,7 @@ fn analysis_reads(analysis: &Analysis, key: &str) -> bool {
 
 fn payload_reads(payload: &Payload, key: &str) -> bool {
     payload.overrides.iter().any(|entry| selector_reads(&entry.cluster_selector, key))
+        || template_parts(payload).any(|part| part == Part::Label(key))
 }
 
 fn selector_reads(selector: &ClusterSelector, key: &str) -> bool {

@@ -61,6 +61,7 @@ impl GateBacktest {
         let as_reachable = |info: &MemberInfo| MemberInfo {
             binding: crds::Binding::default(),
             mismatch: None,
+            annotations: [].into(),
             labels: info.labels.clone(),
             reachable: Reachability::Reachable,
             cordoned: false,

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{
-    AssignedFields, AssignedManifests, Content, PreviousState, ReportOutcome, RolloutAssignmentSpec,
-    RolloutAssignmentStatus, images_hash,
-};
+use crds::{AssignedManifests, PreviousState, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::reports::confirms_applied;
 use crate::common::member_groups::MemberGroups;
@@ -187,7 +184,7 @@ pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &'
             && record.phase.is_rollback_assigned()
             && record.previous.as_ref().is_some_and(is_revision)
             // With overrides, a new revision may leave a member at the content of the accepted one.
-            && record.accepted_hash != Some(content_hash(run, name, inputs))
+            && record.accepted_hash != Some(inputs.content_for(&run.payload, name).hash())
             && inputs.has_agent(name)
     };
     let mut names: Vec<_> = state.members.iter().filter(keeps_revision).map(|(name, _)| name).collect();
@@ -204,19 +201,4 @@ pub(crate) fn members_without_known_good<'a>(state: &'a RolloutState, inputs: &'
         names.dedup();
     }
     names
-}
-
-/// Returns the hash of the content that a member receives in a run.
-fn content_hash(run: &Run, member: &str, inputs: &Inputs) -> String {
-    let (payload, labels) = (&run.payload, inputs.labels_of(member));
-    match &payload.content {
-        Content::Images(_) => images_hash(&payload.images_for(member, labels)),
-        Content::Manifests(manifests) => {
-            AssignedManifests::of(manifests, &payload.overrides, payload.overrides_for(member, labels)).hash
-        }
-        Content::Fields(fields) => {
-            let set = payload.fields_for(member, labels);
-            AssignedManifests::from_fields(AssignedFields { object: fields.object.clone(), set }).hash
-        }
-    }
 }

@@ -25,7 +25,7 @@ pub(crate) enum MemberCategory {
     Healthy,
     /// The member is reachable and has been observed, but has not been assigned the revision yet.
     Ready,
-    /// The member has no `Observe` assignment yet.
+    /// The member has no `Observe` assignment yet, or one with outdated values.
     NotRequested,
     /// The member has an `Observe` assignment and has not reported yet.
     Observing,
@@ -62,6 +62,8 @@ pub(crate) enum MemberCategory {
     Cordoned,
     /// The member is reachable but was not assigned the revision because its agent is too old.
     AgentTooOld,
+    /// The member is reachable but was not assigned the revision because a variable has no usable value for it.
+    VariableUnresolved,
     /// A new leader has not received a heartbeat from the member yet.
     AwaitingHeartbeat,
 }
@@ -370,6 +372,12 @@ fn categorize_member(
         Reachability::Reachable if !phase.is_assigned() && inputs.is_agent_too_old(run, name) => {
             return (MemberCategory::AgentTooOld, flags, None);
         }
+        Reachability::Reachable if !phase.is_assigned() && lacks_variable(run, name, Some(record), inputs) => {
+            return (MemberCategory::VariableUnresolved, flags, None);
+        }
+        Reachability::Reachable if phase == MemberPhase::Observing && inputs.has_outdated_observation(run, name) => {
+            return (MemberCategory::NotRequested, flags, None);
+        }
         Reachability::Reachable => {}
     }
     let outcome = current_report(run, name, phase, inputs).map(|(_, report)| report.outcome);
@@ -404,6 +412,12 @@ fn categorize_member(
         _ => MemberCategory::NotRequested,
     };
     (category, flags, due)
+}
+
+/// Returns whether a member waits for the value of a variable. A member that failed in the run only rolls back.
+pub(crate) fn lacks_variable(run: &Run, name: &str, record: Option<&MemberRecord>, inputs: &Inputs) -> bool {
+    record.is_none_or(|record| record.failed_in != run.number)
+        && inputs.find_variable_problem(&run.payload, name).is_some()
 }
 
 fn rollback_category(run: &Run, name: &str, phase: MemberPhase, inputs: &Inputs) -> (MemberCategory, Option<Millis>) {

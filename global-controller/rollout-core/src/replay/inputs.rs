@@ -7,7 +7,7 @@ use crds::{Fence, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use serde::{Deserialize, Serialize};
 
 use super::MapDiff;
-use crate::planning::impact::concerns_member;
+use crate::planning::impact::{annotations_read, concerns_member};
 use crate::{
     Claims, Command, Inputs, Map, MemberClaims, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts, RetainedState,
     RolloutState, Sample, SampleKey, Samples,
@@ -52,7 +52,7 @@ pub struct InputsDiff {
 
 impl Inputs {
     /// Returns the inputs that are relevant to a decision on `state`. Omits members that the rollout neither selects
-    /// nor has records of.
+    /// nor has records of, and annotations that it does not read.
     #[must_use]
     pub fn relevant_to(&self, state: &RolloutState) -> Self {
         let planned = std::cell::LazyCell::new(|| state.planned_members().iter().collect::<BTreeSet<_>>());
@@ -63,7 +63,11 @@ impl Inputs {
                 || self.recovery.as_ref().is_some_and(|recovery| recovery.assignments.contains_key(name))
                 || planned.contains(name)
         });
-        Self { members, ..self.clone() }
+        let keys = annotations_read(state, &self.desired);
+        let annotated = members.iter().filter(|(_, info)| info.annotations.keys().any(|key| !keys.contains(key)));
+        let mut relevant = Self { members: members.clone(), ..self.clone() };
+        relevant.members.extend(annotated.map(|(name, info)| (name.clone(), info.with_annotations(&keys))));
+        relevant
     }
 
     /// Applies the input changes that result from committing `commands`. New assignments get `fence` as their

@@ -53,11 +53,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         "Cordoned",
         "Cordoned; update deferred until the cluster is uncordoned",
     );
-    list.add_all(
-        &names_in_both_campaigns(view, MemberCategory::PlaceholderUnresolved),
-        "PlaceholderUnresolved",
-        "Not updated: a placeholder in a query has no value for this cluster",
-    );
+    add_unresolved_members(view, &mut list);
     list.add_all(
         &names_in_both_campaigns(view, MemberCategory::AgentTooOld),
         "AgentTooOld",
@@ -194,6 +190,24 @@ fn add_members_of_skipped_stages(view: &StatusView<'_>, list: &mut ClusterList) 
             }
         }
     }
+}
+
+/// Adds the members that have no value for a variable, or for a placeholder in a query.
+fn add_unresolved_members(view: &StatusView<'_>, list: &mut ClusterList) {
+    for kind in [CampaignKind::Latest, CampaignKind::CatchUp] {
+        let Some(campaign) = view.state().campaign(kind).filter(|campaign| campaign.run.evaluates_members()) else {
+            continue;
+        };
+        for name in view.rollout_view.names(kind, MemberCategory::VariableUnresolved).first {
+            let problem = view.inputs().find_variable_problem(&campaign.run.payload, &name).unwrap_or_default();
+            list.add(&name, "PlaceholderUnresolved", &format!("Not updated: {problem}"));
+        }
+    }
+    list.add_all(
+        &names_in_both_campaigns(view, MemberCategory::PlaceholderUnresolved),
+        "PlaceholderUnresolved",
+        "Not updated: a placeholder in a query has no value for this cluster",
+    );
 }
 
 fn add_unreachable_members(view: &StatusView<'_>, list: &mut ClusterList) {

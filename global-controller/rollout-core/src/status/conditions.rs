@@ -47,7 +47,8 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
 /// Returns a warning about the first image that has no digest. Images inside manifests are not checked.
 fn mutable_tag_warning(rollout: &Rollout) -> Option<String> {
     let images = &rollout.payload.as_ref()?.content.workload()?.images;
-    let image = images.values().find(|image| !image.contains('@'))?;
+    // A variable at the end may supply the digest.
+    let image = images.values().find(|image| !image.contains('@') && !image.ends_with('}'))?;
     Some(format!("Image {image} has no digest, so its tag may later refer to a different image"))
 }
 

@@ -6,6 +6,7 @@ use crds::{Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundl
 
 use super::Problems;
 use super::manifests::{MAX_NAME_BYTES, check_manifest};
+use super::variables::check_manifest_variables;
 use crate::common::format;
 use crate::model::hooks::HookSummary;
 use crate::model::manifests::{OBJECT_LIMIT, apply_patch};
@@ -47,6 +48,7 @@ pub(super) fn check_objects(
     let mut pass = ObjectPass {
         limit,
         overrides,
+        variables: &spec.substitute,
         total: JsonSize::of_value(&spec.manifests),
         targets: BTreeMap::new(),
         matched_overrides: BTreeSet::new(),
@@ -65,6 +67,7 @@ pub(super) fn check_objects(
 struct ObjectPass<'a> {
     limit: FieldLimit<'static>,
     overrides: &'a [Override],
+    variables: &'a BTreeMap<String, String>,
     /// The largest size that the objects can have for any member. A member can match one patch for every object.
     total: JsonSize,
     /// The events at which each object is a hook. Empty for an ordinary object.
@@ -134,6 +137,7 @@ impl ObjectPass<'_> {
 
     fn check_object(&mut self, field: &str, manifest: &Manifest) {
         let object = manifest.object();
+        check_manifest_variables(field, manifest, self.variables, self.problems);
         check_manifest(field, manifest, &object, self.problems);
         self.check_patches(manifest, &object);
         self.summary.hooks.add(manifest);
@@ -164,6 +168,7 @@ impl ObjectPass<'_> {
             let limit = if self.limit.size.exceeds(OBJECT_LIMIT) { OBJECT_LIMIT } else { self.limit.size };
             match apply_patch(manifest, &entry.json_patch, limit) {
                 Ok(patched) => {
+                    check_manifest_variables(&field, &patched, self.variables, self.problems);
                     check_manifest(&field, &patched, object, self.problems);
                     let largest = largest.get_or_insert_with(|| JsonSize::of_value(manifest));
                     let size = JsonSize::of_value(&patched).max(*largest);

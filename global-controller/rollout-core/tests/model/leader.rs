@@ -61,6 +61,7 @@ fn facts(reachable: Reachability, in_prod: bool) -> MemberInfo {
     MemberInfo {
         binding: crds::Binding::default(),
         mismatch: None,
+        annotations: BTreeMap::new(),
         labels: BTreeMap::from([("env".to_owned(), env.to_owned())]),
         reachable,
         cordoned: false,

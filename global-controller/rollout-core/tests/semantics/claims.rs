@@ -204,6 +204,7 @@ fn fleet(names: &[&str]) -> Map<MemberInfo> {
     let facts = || MemberInfo {
         binding: crds::Binding::default(),
         mismatch: None,
+        annotations: BTreeMap::new(),
         labels: BTreeMap::new(),
         reachable,
         cordoned: false,

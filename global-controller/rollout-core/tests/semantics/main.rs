@@ -67,3 +67,4 @@ mod status;
 mod steps;
 mod time;
 mod validation;
+mod variables;

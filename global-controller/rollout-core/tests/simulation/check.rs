@@ -175,8 +175,8 @@ impl Simulation {
             } else {
                 continue;
             };
-            // Overrides are resolved when a member is assigned, and its labels may have changed since.
-            let is_relabeled = !run.payload.overrides.is_empty()
+            // Overrides and variables are resolved when a member is assigned, and its labels may have changed since.
+            let is_relabeled = (!run.payload.overrides.is_empty() || !run.payload.substitute.is_empty())
                 && self
                     .assignments
                     .get(name)
@@ -281,7 +281,13 @@ impl Simulation {
         }
         // The commit includes the claims, and the next decision waits until it sees them.
         let claims = self.claims_after(decision);
-        let inputs = Inputs { claims, ..self.inputs() };
+        let mut inputs = Inputs { claims, ..self.inputs() };
+        // Only the committed assignment shows the values with which a member is observed.
+        if self.spec.substitute.is_some() {
+            let is_observe = |command: &&Command| matches!(command, Command::Assign { spec, .. } if spec.intent == crds::Intent::Observe);
+            let observations: Vec<_> = decision.commands.iter().filter(is_observe).cloned().collect();
+            inputs.apply_commands(&observations, crds::Fence { epoch: self.epoch, generation: self.generation + 1 });
+        }
         let now = self.now.max(decision.state.header.decided_at);
         let last = decision.wake_at.map_or(now + LONG_MILLIS, |at| at - 1);
         assert!(last >= now, "wake_at is in the past");

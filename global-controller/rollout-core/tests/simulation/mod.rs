@@ -201,6 +201,7 @@ impl Simulation {
         let facts = MemberInfo {
             binding: crds::Binding::default(),
             mismatch: None,
+            annotations: BTreeMap::new(),
             labels,
             reachable: Reachability::Reachable,
             cordoned: false,

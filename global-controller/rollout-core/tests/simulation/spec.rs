@@ -33,6 +33,8 @@ pub struct Spec {
     /// The overrides as YAML, for example
     /// `[{clusterSelector: {matchLabels: {region: east}}, images: {app: 'east/shop:v2'}}]`.
     pub overrides: Option<String>,
+    /// The field `substitute` as YAML, for example `{TAG: '{{labels.tag}}'}`.
+    pub substitute: Option<String>,
     pub soak_seconds: Option<i64>,
     /// The field `maxConcurrency` as YAML, for example `"20%"` with its quotes, or `3`.
     pub max_concurrency: Option<String>,
@@ -126,6 +128,7 @@ spec:
         line("  forceConflicts", self.force_conflicts.then(|| "true".to_owned()));
         line("  enforce", (!self.enforce).then(|| "false".to_owned()));
         line("  overrides", self.overrides.clone());
+        line("  substitute", self.substitute.clone());
         line("  revisionHistoryLimit", self.history_limit.map(|limit| limit.to_string()));
         line("  rollback", self.rollback.clone());
         line("  analysis", self.analysis.clone());

@@ -3,8 +3,8 @@
 //! Each object is parsed separately, so an unreadable one affects no others. kube's `DeserializeGuard` is not
 //! sufficient: it parses the whole object before reading the metadata and fails on deeply nested objects.
 //!
-//! No part of an object is parsed before its size is checked, both as text and as a tree. `managedFields` and all
-//! annotations except those for enrollment and binding are never parsed.
+//! No part of an object is parsed before its size is checked, both as text and as a tree. `managedFields` is never
+//! parsed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use serde::de::{DeserializeOwned, Deserializer as _, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_path_to_error::Segment;
 
-use crate::common::records::ENROLLMENT_ANNOTATION;
+use super::annotations::Annotations;
 
 /// Maximum number of path segments in a problem, enough for `spec.overrides[0].jsonPatch[0].value`. Deeper paths are
 /// unbounded.
@@ -37,8 +37,6 @@ const SPEC_LIMIT: FieldLimit<'static> =
 const MAX_STATUS_SIZE: JsonSize = JsonSize::kibibytes(256, 2 * 1024);
 /// Maximum size of the labels, and of the finalizers. Enough for 80 labels of the maximum length, or 500 typical ones.
 const MAX_METADATA_SIZE: JsonSize = JsonSize::kibibytes(32, 160);
-/// Maximum size of an annotation that is kept. The enrollment annotation holds a name and a number.
-const MAX_ANNOTATION_SIZE: JsonSize = JsonSize::kibibytes(1, 1);
 /// Maximum size of a whole object that is [`ObjectSize::Small`]. A typical rollout with its status has a fifth of it.
 const MAX_SMALL_SIZE: JsonSize = JsonSize::kibibytes(256, 1024);
 /// Maximum size of a whole object that is [`ObjectSize::Large`]: the largest spec with its status and annotations.
@@ -102,29 +100,7 @@ struct Metadata<'a> {
     finalizers: Option<&'a RawValue>,
     #[serde(borrow)]
     labels: Option<&'a RawValue>,
-    #[serde(borrow)]
-    annotations: Option<Annotations<'a>>,
-}
-
-/// The annotations that the controller reads. All others are skipped.
-#[derive(Deserialize)]
-struct Annotations<'a> {
-    #[serde(borrow, rename = "rollout.example.com/enrolled-at")]
-    enrolled_at: Option<&'a RawValue>,
-    #[serde(borrow, rename = "rollout.example.com/binding")]
-    binding: Option<&'a RawValue>,
-}
-
-impl Annotations<'_> {
-    /// Returns the annotations that are within their size limit, or `None` if there are none.
-    fn parse(self) -> Option<std::collections::BTreeMap<String, String>> {
-        let parse = |(key, value): (&str, _)| {
-            Some((key.to_owned(), serde_json::from_str(within(value, MAX_ANNOTATION_SIZE)?).ok()?))
-        };
-        let all = [(ENROLLMENT_ANNOTATION, self.enrolled_at), (crds::BINDING_ANNOTATION, self.binding)];
-        let parsed: std::collections::BTreeMap<_, _> = all.into_iter().filter_map(parse).collect();
-        (!parsed.is_empty()).then_some(parsed)
-    }
+    annotations: Option<Annotations>,
 }
 
 /// The fields of a rollout's spec that can be large.
@@ -156,7 +132,7 @@ impl RawObject {
         let labels_limit = FieldLimit { field: "metadata.labels", size: MAX_METADATA_SIZE, fix: "remove labels" };
         let labels_problem = metadata.labels.and_then(|labels| labels_limit.check(JsonSize::of(labels.get())));
         let metadata = ObjectMeta {
-            annotations: metadata.annotations.and_then(Annotations::parse),
+            annotations: metadata.annotations.map(|annotations| annotations.kept).filter(|kept| !kept.is_empty()),
             name: Some(metadata.name),
             uid: Some(metadata.uid),
             resource_version: Some(metadata.resource_version),
@@ -177,9 +153,9 @@ impl RawObject {
         Ok(Self { metadata, labels_problem, finalizers, size, spec, status })
     }
 
-    /// Returns the metadata without labels and finalizers, for kinds whose labels the controller does not use.
+    /// Returns the metadata without labels, annotations and finalizers, for kinds other than `MemberCluster`.
     pub fn identity(&self) -> ObjectMeta {
-        ObjectMeta { labels: None, finalizers: None, ..self.metadata.clone() }
+        ObjectMeta { labels: None, annotations: None, finalizers: None, ..self.metadata.clone() }
     }
 
     /// Parses the object, keeping only the metadata in [`Self::metadata`]. The error names the unreadable or oversized

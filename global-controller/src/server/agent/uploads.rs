@@ -144,6 +144,8 @@ fn manifests_within_limits(manifests: &AssignedManifests) -> bool {
             texts.iter().all(|text| text.chars().count() <= MAX_HEALTH_CHECKS.1)
         })
         && manifests.overrides.len() <= MAX_OVERRIDES
+        && manifests.variables.len() <= crds::MAX_VARIABLES
+        && serde_json::to_string(&manifests.variables).is_ok_and(|json| json.len() <= crds::MAX_VARIABLES_BYTES)
         && manifests.fields.as_ref().is_none_or(|fields| json_size(fields) <= MAX_FIELDS_BYTES)
 }
 

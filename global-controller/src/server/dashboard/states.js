@@ -105,7 +105,7 @@ const WAITING_TITLES = {
   GateInconclusive: "Gate inconclusive",
   GateNoData: "Gate has no data",
   GateUnconfigured: "No metric source configured",
-  PlaceholderUnresolved: "A query placeholder has no value",
+  PlaceholderUnresolved: "A variable or query placeholder has no value",
   QueryRejected: "Query rejected in the preflight",
   SourceUnreachable: "Source unreachable in the preflight",
   ControlGroupDegraded: "Control group degraded",

@@ -45,6 +45,8 @@ pub(super) struct Placement<'a> {
     report: Option<&'a RolloutAssignmentStatus>,
     state: DisplayState,
     version: Option<String>,
+    /// The reason that the member cannot receive the revision, if it lacks the value of a variable.
+    variable_problem: Option<String>,
 }
 
 impl<'a> Placement<'a> {
@@ -54,7 +56,9 @@ impl<'a> Placement<'a> {
         let report = snapshot.inputs.report(member).map(|(_, report)| report);
         let outcome = report.map(|report| report.outcome);
         let state = connection_state(info).unwrap_or_else(|| progress_state(snapshot.state.phase_of(member), outcome));
-        let placement = Self { name: member, member, info, snapshot, report, state, version: None };
+        let run = snapshot.state.run().filter(|run| state == DisplayState::Pending && !run.is_rolled_back());
+        let variable_problem = run.and_then(|run| snapshot.inputs.find_variable_problem(&run.payload, member));
+        let placement = Self { name: member, member, info, snapshot, report, state, version: None, variable_problem };
         Some(Self { version: placement.find_version(), ..placement })
     }
 
@@ -101,8 +105,9 @@ impl<'a> Placement<'a> {
         Some(revision.short().to_owned())
     }
 
-    fn message(&self) -> &'a str {
-        let problem = self.info.problem.as_deref().or(self.info.mismatch.as_deref());
+    fn message(&self) -> &str {
+        let problem =
+            self.info.problem.as_deref().or(self.info.mismatch.as_deref()).or(self.variable_problem.as_deref());
         problem.unwrap_or_else(|| self.report.map_or("", |report| &report.message))
     }
 

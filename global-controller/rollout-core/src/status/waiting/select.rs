@@ -240,7 +240,9 @@ pub(crate) fn catch_up_hold(view: &RolloutView<'_>, waiting: Option<&WaitingOn>)
     if !awaiting.is_empty() && problems_in(MemberCategory::Applying).is_empty() {
         return Some(WaitingOn::ManualPodDeletion { members: awaiting });
     }
-    agent_too_old(view, CampaignKind::CatchUp, run).or_else(|| unresolved_reason(view, CampaignKind::CatchUp, run))
+    agent_too_old(view, CampaignKind::CatchUp, run)
+        .or_else(|| variable_reason(view, CampaignKind::CatchUp, run))
+        .or_else(|| unresolved_reason(view, CampaignKind::CatchUp, run))
 }
 
 /// Returns the waiting reason for a failed run in which only the failed members roll back.
@@ -414,6 +416,14 @@ fn unresolved_reason(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> O
     Some(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text })
 }
 
+/// Returns the waiting reason for members on which a variable has no usable value.
+fn variable_reason(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> Option<WaitingOn> {
+    let members = view.names(kind, MemberCategory::VariableUnresolved);
+    let problem = view.inputs.find_variable_problem(&run.payload, members.first.first()?)?;
+    let text = format!("on {}: {problem}", format::named_clusters_of(&members.first, members.len()));
+    Some(WaitingOn::Preflight { finding: Finding::PlaceholderUnresolved, text })
+}
+
 /// Returns the waiting reason for the preflight, if it keeps members from being updated now.
 fn preflight_reason(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
     let preflight = Preflight::of(run, view.inputs).filter(|_| view.inputs.hub_fresh)?;
@@ -540,7 +550,7 @@ fn members_in_progress(view: &RolloutView<'_>, run: &Run, is_catching_up: bool) 
     if let Some(members) = names_in(MemberCategory::AwaitingHeartbeat) {
         return Some(WaitingOn::Heartbeat { members });
     }
-    agent_too_old(view, CampaignKind::Latest, run)
+    agent_too_old(view, CampaignKind::Latest, run).or_else(|| variable_reason(view, CampaignKind::Latest, run))
 }
 
 /// Returns the waiting reason for members that are applying the revision, with their earliest progress deadline.

@@ -1,0 +1,123 @@
+//! The content that one member receives: the payload with the member's overrides and variables.
+
+use std::collections::BTreeMap;
+
+use crds::{AssignedFields, AssignedManifests, AssignedWorkload, Content, Intent, Payload, Substitution, images_hash};
+
+use super::variables::resolve_variables;
+use crate::{Inputs, Run};
+
+/// The maximum length of an image reference, in bytes.
+const MAX_IMAGE_BYTES: usize = 512;
+/// The bytes that values may add to images and fields. The largest assignment of fields then stays below the 32 KiB
+/// that an agent may upload.
+const MAX_ADDED_BYTES: usize = 8 * 1024;
+
+/// The content of an assignment.
+pub(crate) enum MemberContent {
+    Workload(AssignedWorkload),
+    /// Manifests or fields, without the health checks.
+    Manifests(AssignedManifests),
+}
+
+impl MemberContent {
+    /// Returns the content with the member's overrides, but without its variables.
+    pub fn unresolved(payload: &Payload, member: &str, labels: &BTreeMap<String, String>) -> Self {
+        match &payload.content {
+            Content::Images(workload) => {
+                let (kind, namespace, name) = (workload.kind, workload.namespace.clone(), workload.name.clone());
+                Self::Workload(AssignedWorkload { kind, namespace, name, images: payload.images_for(member, labels) })
+            }
+            Content::Manifests(manifests) => Self::Manifests(AssignedManifests::of(
+                manifests,
+                &payload.overrides,
+                payload.overrides_for(member, labels),
+            )),
+            Content::Fields(fields) => {
+                let fields = AssignedFields { object: fields.object.clone(), set: payload.fields_for(member, labels) };
+                Self::Manifests(AssignedManifests::from_fields(fields))
+            }
+        }
+    }
+
+    /// Substitutes the values in images and fields. For manifests, passes them on to the agent.
+    fn with_variables(self, variables: BTreeMap<String, String>) -> Result<Self, String> {
+        let mut substitution = Substitution::new(&variables, MAX_ADDED_BYTES);
+        match self {
+            content if variables.is_empty() => Ok(content),
+            Self::Workload(mut workload) => {
+                for image in workload.images.values_mut() {
+                    substitution.apply_to_string(image).map_err(|error| error.to_string())?;
+                    check_image(image)?;
+                }
+                Ok(Self::Workload(workload))
+            }
+            Self::Manifests(AssignedManifests { fields: Some(mut fields), .. }) => {
+                for field in &mut fields.set {
+                    substitution.apply(&mut field.value).map_err(|error| error.to_string())?;
+                    field.container(&fields.object).and(field.value.as_str()).map_or(Ok(()), check_image)?;
+                }
+                Ok(Self::Manifests(AssignedManifests::from_fields(fields)))
+            }
+            Self::Manifests(manifests) => Ok(Self::Manifests(manifests.with_variables(variables))),
+        }
+    }
+
+    /// Returns the hash that the agent reports after applying the content.
+    pub fn hash(&self) -> String {
+        match self {
+            Self::Workload(workload) => images_hash(&workload.images),
+            Self::Manifests(manifests) => manifests.hash.clone(),
+        }
+    }
+}
+
+/// Returns whether an image reference has 1 to 512 bytes and no whitespace.
+pub(crate) fn is_valid_image(image: &str) -> bool {
+    (1..=MAX_IMAGE_BYTES).contains(&image.len()) && !image.chars().any(char::is_whitespace)
+}
+
+fn check_image(image: &str) -> Result<(), String> {
+    is_valid_image(image).then_some(()).ok_or_else(|| {
+        let image = crds::truncate_middle(image, 100);
+        format!("image {image:?} must have 1 to 512 characters and no spaces. Correct the values of its variables")
+    })
+}
+
+impl Inputs {
+    /// Returns the content that a member would be assigned now. The error describes a missing or unusable value.
+    pub(crate) fn resolve_content(&self, payload: &Payload, member: &str) -> Result<MemberContent, String> {
+        let variables = resolve_variables(payload, member, self.members.get(member))?;
+        MemberContent::unresolved(payload, member, self.labels_of(member)).with_variables(variables)
+    }
+
+    /// Like [`Self::resolve_content`], but leaves the variables in place after an error, because a rollback needs no
+    /// values. Other assignments require that [`Self::find_variable_problem`] finds nothing.
+    pub(crate) fn content_for(&self, payload: &Payload, member: &str) -> MemberContent {
+        self.resolve_content(payload, member)
+            .unwrap_or_else(|_| MemberContent::unresolved(payload, member, self.labels_of(member)))
+    }
+
+    /// Returns the problem and the next step if a variable has no usable value for a member.
+    pub fn find_variable_problem(&self, payload: &Payload, member: &str) -> Option<String> {
+        if payload.substitute.is_empty() { None } else { self.resolve_content(payload, member).err() }
+    }
+
+    /// Returns whether a member's values have changed since it was assigned `Observe` in this run. The result of its
+    /// dry run then says nothing about the content that it would apply.
+    pub(crate) fn has_outdated_observation(&self, run: &Run, member: &str) -> bool {
+        !run.payload.substitute.is_empty()
+            && self.assignments.get(member).is_some_and(|spec| {
+                (spec.intent, spec.rollout.run) == (Intent::Observe, run.number)
+                    && spec.content_hash() != Some(self.content_for(&run.payload, member).hash())
+            })
+    }
+
+    /// Returns whether the observed `images` match those that the member receives in a run. Always false for manifests,
+    /// which the hub cannot verify.
+    pub(crate) fn runs_revision(&self, run: &Run, member: &str, images: &BTreeMap<String, String>) -> bool {
+        let content = run.payload.workload().map(|_| self.content_for(&run.payload, member));
+        let Some(MemberContent::Workload(desired)) = content else { return false };
+        desired.images.iter().all(|(container, image)| images.get(container) == Some(image))
+    }
+}
