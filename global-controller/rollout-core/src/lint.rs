@@ -4,7 +4,7 @@
 //! members by progress.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{
@@ -16,7 +16,7 @@ use crate::common::format;
 use crate::model::claims::targets_of;
 use crate::progress::tally::{MemberCategory, Tally};
 use crate::{
-    Campaign, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, RolloutState, Run,
+    Campaign, Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, RolloutState, Run,
     RunPhase, Target, UpdateStatus, Weight, detect_hub_restore, is_recovering,
 };
 
@@ -253,14 +253,14 @@ fn lint_assignments_with(decision: &Decision, inputs: &Inputs, latest_tally: Opt
     let Some(latest) = &state.latest else { return violations };
     let catch_up = state.catch_up.as_ref();
     let mut new_applies = Vec::new();
-    let new_claims: BTreeSet<_> = decision
-        .commands
-        .iter()
-        .filter_map(|command| match command {
-            Command::Claim { member, target, .. } => Some((member, target)),
-            _ => None,
-        })
-        .collect();
+    let claims = Claims { held: inputs.claims.held.after(&decision.commands), ..Claims::default() };
+    let mut results = BTreeMap::new();
+    let mut is_claimed = |spec: &RolloutAssignmentSpec| {
+        let key = (spec.rollout.run, claims.held.get(&spec.member), spec.workload.as_deref().map(Target::of_assigned));
+        *results
+            .entry(key)
+            .or_insert_with(|| claims.holds_all(&state.header.uid, &spec.member, &objects_of(state, spec)))
+    };
     for command in &decision.commands {
         let Command::Assign { member, spec } = command else { continue };
         let is_apply_or_observe = matches!(spec.intent, Intent::Apply | Intent::Observe);
@@ -286,11 +286,9 @@ fn lint_assignments_with(decision: &Decision, inputs: &Inputs, latest_tally: Opt
         if spec.intent == Intent::Apply && !is_reissue {
             new_applies.push((spec.rollout.run, member));
         }
-        require(
-            !is_apply_or_observe || is_reissue || is_claimed(state, inputs, &new_claims, spec),
-            &mut violations,
-            || format!("{member} is assigned {} without a claim", spec.intent.as_str()),
-        );
+        require(!is_apply_or_observe || is_reissue || is_claimed(spec), &mut violations, || {
+            format!("{member} is assigned {} without a claim", spec.intent.as_str())
+        });
     }
     // Each run's limits apply only to its own assignments. A catch-up continues regardless of the members of the failed
     // run.
@@ -314,25 +312,11 @@ fn is_same_assignment(existing: &RolloutAssignmentSpec, spec: &RolloutAssignment
     existing.intent == spec.intent && existing.revision == spec.revision && existing.rollout == spec.rollout
 }
 
-/// Returns whether the rollout holds the claims for an assignment or takes them in the same decision.
-fn is_claimed(
-    state: &RolloutState,
-    inputs: &Inputs,
-    new_claims: &BTreeSet<(&String, &Target)>,
-    spec: &RolloutAssignmentSpec,
-) -> bool {
-    let is_ours = |required: &Target| match inputs.claims.holder(&spec.member, required) {
-        Some(claim) => claim.uid == state.header.uid,
-        None => new_claims.contains(&(&spec.member, required)),
-    };
-    match &spec.workload {
-        Some(workload) => is_ours(&Target::of_assigned(workload)),
-        None => objects_of(state, spec).iter().all(is_ours),
-    }
-}
-
-/// Returns the objects of a manifest assignment, which does not list them itself.
+/// Returns the objects of an assignment. An assignment of manifests does not list them itself.
 fn objects_of(state: &RolloutState, spec: &RolloutAssignmentSpec) -> Vec<Target> {
+    if let Some(workload) = &spec.workload {
+        return vec![Target::of_assigned(workload)];
+    }
     let runs = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run);
     runs.filter(|run| run.number == spec.rollout.run).flat_map(|run| targets_of(&run.payload)).collect()
 }

@@ -3,6 +3,7 @@
 pub(crate) mod actions;
 pub(crate) mod alerts;
 pub(crate) mod campaign;
+pub(crate) mod claim_table;
 pub(crate) mod claims;
 pub(crate) mod content;
 pub(crate) mod decision;

@@ -1,6 +1,7 @@
 //! Computes the claims that a decision depends on, from the store mirror and the hub cache. A claim is a rollout's
 //! exclusive right to change one object (a target) in one member.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crds::millis_from_time;
@@ -46,7 +47,7 @@ impl Caches {
 
     /// Returns the other valid or unvalidated rollouts on the hub that share a target with this one.
     fn competing_rollouts(&self, rollout: &Rollout) -> Vec<Arc<HubRollout>> {
-        let targets = targets(rollout);
+        let targets = BTreeSet::from_iter(targets(rollout));
         let hub = self.hub.read();
         let others = hub.rollouts().filter(|(_, object)| {
             let is_other = object.metadata.uid.as_deref() != Some(rollout.uid.as_str());

@@ -358,7 +358,11 @@ impl Mirror {
                 targets.into_iter().map(|target| Notification::Claims { target }).collect()
             }
             Some(Key::Retained { uid, member }) => {
-                self.retained.set(uid, member, decode_value(key, value));
+                self.retained.set(
+                    uid,
+                    member,
+                    decode_value(key, value).map(|state| self.interner.intern_retained(state)),
+                );
                 // The release of the claims follows, and notifies the rollouts that may inherit the state.
                 Vec::new()
             }

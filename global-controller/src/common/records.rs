@@ -1,7 +1,7 @@
 //! Store record types that the controller defines, and helpers to encode and decode records.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,8 +23,8 @@ const COMPRESSED: u8 = 0;
 /// Typical records, which let LZ4 compress the field names of a single one. This is part of the stored format: another
 /// dictionary needs another first byte.
 const DICTIONARY: &[u8] = include_bytes!("records.dictionary");
-/// The maximum number of claims that a decision record lists. A decision can take thousands.
-const MAX_LISTED_CLAIMS: usize = 20;
+/// The maximum number of members, and of objects, that a decision record names for a change to claims.
+const MAX_LISTED_NAMES: usize = 5;
 
 /// The header record, which every decision writes: the state that outlives runs, and the latest run without its
 /// members.
@@ -93,33 +93,14 @@ pub(crate) struct ClaimsRecord {
 }
 
 impl ClaimsRecord {
-    /// Returns the record of the claims in `held` after the holder's `commands`, or `None` if no claim is left.
-    pub fn after(held: &ClaimTable, commands: &[Command]) -> Option<Self> {
-        let mut holder = held.values().next().and_then(|claims| claims.values().next());
-        let mut by_member: BTreeMap<&String, BTreeSet<&Target>> =
-            held.iter().map(|(member, claims)| (member, claims.keys().collect())).collect();
-        for command in commands {
-            match command {
-                Command::Claim { member, target, claim } => {
-                    holder = Some(claim);
-                    by_member.entry(member).or_default().insert(target);
-                }
-                Command::Release { member, target } => drop(by_member.entry(member).or_default().remove(target)),
-                _ => {}
-            }
-        }
-        let mut groups: BTreeMap<BTreeSet<&Target>, Vec<String>> = BTreeMap::new();
-        for (member, targets) in by_member.into_iter().filter(|(_, targets)| !targets.is_empty()) {
-            groups.entry(targets).or_default().push(member.clone());
-        }
-        let holder = holder.filter(|_| !groups.is_empty())?.clone();
-        Some(Self {
-            holder,
-            groups: groups
-                .into_iter()
-                .map(|(targets, members)| (targets.into_iter().cloned().collect(), members))
-                .collect(),
-        })
+    /// Returns the record of one rollout's claims, or `None` if it has none.
+    pub fn of(held: &ClaimTable) -> Option<Self> {
+        let holder = held.values().next()?.values().next()?.clone();
+        let groups = held
+            .groups()
+            .into_iter()
+            .map(|(claims, members)| (claims.keys().cloned().collect(), members.into_iter().cloned().collect()));
+        Some(Self { holder, groups: groups.collect() })
     }
 
     /// Returns the claims by member.
@@ -362,12 +343,7 @@ pub(crate) fn recorded_event(event: &Event) -> RecordedEvent {
 
 /// Formats the commands of a decision in order, such as "member-1: Apply" or "member-1: Rollback, drift reported".
 pub(crate) fn format_commands(decision: &Decision) -> Vec<String> {
-    let mut claims = 0;
-    let listed = decision.commands.iter().filter(|command| {
-        claims += usize::from(command.changes_claim());
-        !command.changes_claim() || claims <= MAX_LISTED_CLAIMS
-    });
-    let lines = listed.filter_map(|command| match command {
+    let lines = decision.commands.iter().filter_map(|command| match command {
         Command::Assign { member, spec } => {
             let drift = if spec.on_drift.is_repair() { "" } else { ", drift reported" };
             Some(format!("{member}: {}{drift}", spec.intent.as_str()))
@@ -377,14 +353,24 @@ pub(crate) fn format_commands(decision: &Decision) -> Vec<String> {
         Command::SetRetained { member, state: Some(_), .. } => Some(format!("{member}: retain the previous state")),
         Command::SetRetained { member, .. } => Some(format!("{member}: take over the retained previous state")),
         Command::AcceptHub => Some("accept the restored hub".to_owned()),
-        Command::Claim { member, target, .. } => Some(format!("{member}: claim {target}")),
-        Command::Release { member, target } => Some(format!("{member}: release {target}")),
+        Command::Claim { members, targets, .. } => {
+            Some(format!("{}: claim {}", format_names(members), format_names(targets)))
+        }
+        Command::Release { members, targets } => {
+            Some(format!("{}: release {}", format_names(members), format_names(targets)))
+        }
         Command::ReleaseFinalizer => Some("release the finalizer".to_owned()),
         Command::EmitEvent { .. } => None,
     });
-    let mut lines: Vec<String> = lines.collect();
-    lines.extend((claims > MAX_LISTED_CLAIMS).then(|| format!("change {} more claims", claims - MAX_LISTED_CLAIMS)));
-    lines
+    lines.collect()
+}
+
+fn format_names(names: &[impl ToString]) -> String {
+    let listed = names.iter().take(MAX_LISTED_NAMES).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(MAX_LISTED_NAMES) {
+        0 => listed,
+        more => format!("{listed} and {more} more"),
+    }
 }
 
 /// Returns the Events of a decision.

@@ -213,7 +213,7 @@ impl Commit<'_> {
             return Ok(Vec::new());
         }
         let (held, key) = (self.mirror.read().claims().held_by(&self.uid), keys::claims(&self.uid));
-        let claims = match ClaimsRecord::after(&held, commands) {
+        let claims = match ClaimsRecord::of(&held.after(commands)) {
             Some(record) => put_compressed(key, &record)?,
             None => Op::Delete { key },
         };
@@ -248,7 +248,7 @@ impl Commit<'_> {
                 Command::SetRetained { uid, member, state } => {
                     let key = keys::retained(uid, member);
                     operations.push(match state {
-                        Some(state) => put(key, state)?,
+                        Some(state) => put_compressed(key, state)?,
                         None => Op::Delete { key },
                     });
                 }

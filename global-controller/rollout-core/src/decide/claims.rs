@@ -13,11 +13,10 @@ use crate::analysis::missing_source;
 use crate::model::claims::{claim_of, targets, targets_of};
 use crate::model::decision::{Command, EventKind};
 use crate::planning::claims::ClaimAvailability;
-use crate::{MemberPhase, MemberSelection, Rollout, RolloutState, RunPhase, Target, WaitingOn, catch_up_targets};
+use crate::{
+    Claims, MemberPhase, MemberSelection, Rollout, RolloutState, RunPhase, Target, WaitingOn, catch_up_targets,
+};
 
-/// The number of claims that one decision takes or releases, per member of its batch size. A rollout's claims are one
-/// record, so this bounds only the time and memory of the decision.
-const CLAIMS_PER_BATCH_MEMBER: usize = 40;
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
 const MAX_REPORTED_CONFLICTS: usize = 16;
 
@@ -41,12 +40,12 @@ pub(super) fn acquire_claims(
     is_new_payload: bool,
 ) -> ClaimedMembers {
     let has_started = draft.state.header.runs_started > 0;
-    let desired_targets = targets(rollout);
-    let mut required_targets = desired_targets.clone();
+    let mut required_targets = targets(rollout);
     if !is_new_payload {
         // Members that catch up to an earlier payload also need claims on its objects.
-        let earlier_targets = catch_up_targets(&draft.state);
-        required_targets.extend(earlier_targets.into_iter().filter(|target| !desired_targets.contains(target)));
+        required_targets.extend(catch_up_targets(&draft.state));
+        required_targets.sort();
+        required_targets.dedup();
     }
     let availability =
         ClaimAvailability::for_targets(rollout, &required_targets, &selection.members, &draft.inputs.claims);
@@ -54,31 +53,20 @@ pub(super) fn acquire_claims(
         emit_conflict_event(draft, &availability.contested);
     } else if !may_start(draft, rollout, selection) || !availability.contested.is_empty() {
         if draft.inputs.hub_fresh {
-            release_claims(draft, |_, _, _| false);
+            release_claims(draft, |_, _| true, |_| true);
         }
         return ClaimedMembers::default();
     }
-    let mut remaining = CLAIMS_PER_BATCH_MEMBER * draft.inputs.batch_size;
-    let mut unclaimed = BTreeSet::new();
-    for (member, targets) in &availability.free {
-        for target in targets.iter().take(remaining) {
-            draft.push_command(Command::Claim {
-                member: member.clone(),
-                target: target.clone(),
-                claim: claim_of(rollout),
-            });
-        }
-        unclaimed.extend((targets.len() > remaining).then_some(member.as_str()));
-        remaining = remaining.saturating_sub(targets.len());
+    for (members, targets) in availability.free.iter().cloned() {
+        draft.push_command(Command::Claim { members, targets, claim: claim_of(rollout) });
     }
-    draft.has_more |= !unclaimed.is_empty();
     let planned: BTreeSet<&String> = draft.state.planned_members().iter().collect();
     let contested = availability.contested_members();
     // A conflict over a new object must not remove members from the latest run, because others would move up in its plan.
     let run_targets = draft.state.run().map(|run| targets_of(&run.payload)).unwrap_or_default();
-    let holds_run_targets = |name: &str| {
-        let holder = |target| draft.inputs.claims.holder(name, target);
-        run_targets.iter().all(|target| holder(target).is_some_and(|claim| claim.uid == rollout.uid))
+    let (claims, mut results) = (&draft.inputs.claims, BTreeMap::new());
+    let mut holds_run_targets = |name: &str| {
+        *results.entry(claims.held.get(name)).or_insert_with(|| claims.holds_all(&rollout.uid, name, &run_targets))
     };
     let mut claimed = ClaimedMembers::default();
     for name in &selection.members {
@@ -86,7 +74,7 @@ pub(super) fn acquire_claims(
             if draft.state.members.contains_key(name) || (planned.contains(name) && holds_run_targets(name)) {
                 claimed.contested.push(name.clone());
             }
-        } else if !unclaimed.contains(name.as_str()) || planned.contains(name) {
+        } else {
             claimed.members.push(name.clone());
         }
     }
@@ -122,19 +110,17 @@ fn emit_conflict_event(draft: &mut Draft<'_>, contested: &BTreeMap<String, Vec<S
 /// that the accepted revision dropped.
 pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
     let selected: BTreeSet<&String> = selection.members.iter().collect();
-    let needed = needed_targets(&draft.state, rollout);
-    release_claims(draft, |state, member, target| {
-        let is_ours = selected.contains(member) || state.members.contains_key(member);
-        let is_dropped = needed.as_ref().is_some_and(|needed| !needed.contains(target)) && has_converged(state, member);
-        is_ours && !is_dropped
-    });
+    release_claims(draft, |state, member| !selected.contains(member) && !state.members.contains_key(member), |_| true);
+    if let Some(needed) = needed_targets(&draft.state, rollout) {
+        release_claims(draft, |state, member| has_converged(state, member), |target| !needed.contains(target));
+    }
 }
 
 /// Returns whether the rollout holds a claim on an object that the accepted revision no longer contains. An agent's
 /// report can then be enough to release the claim, so the next decision cannot be incremental.
 pub(super) fn holds_claim_on_dropped_object(draft: &Draft<'_>, rollout: &Rollout) -> bool {
-    let mut held = draft.inputs.claims.held_by(&draft.state.header.uid);
-    needed_targets(&draft.state, rollout).is_some_and(|needed| held.any(|(_, target)| !needed.contains(target)))
+    let mut held = draft.inputs.claims.held_by(&draft.state.header.uid).flat_map(|(_, targets)| targets);
+    needed_targets(&draft.state, rollout).is_some_and(|needed| held.any(|target| !needed.contains(target)))
 }
 
 /// Returns the objects of the accepted and the desired revision. Returns `None` while a run is in progress or after a
@@ -154,7 +140,7 @@ fn has_converged(state: &RolloutState, member: &str) -> bool {
 /// Releases all claims of a rollout that has not started.
 pub(super) fn release_claims_if_unstarted(draft: &mut Draft<'_>) {
     if draft.state.header.runs_started == 0 {
-        release_claims(draft, |_, _, _| false);
+        release_claims(draft, |_, _| true, |_| true);
     }
 }
 
@@ -171,29 +157,26 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
     };
     let retained_members: BTreeSet<String> =
         draft.state.members.keys().filter(|name| !is_withdrawn(name)).cloned().collect();
-    release_claims(draft, |_, member, _| retained_members.contains(member));
+    release_claims(draft, |_, member| !retained_members.contains(member), |_| true);
 }
 
-fn release_claims(draft: &mut Draft<'_>, keep: impl Fn(&RolloutState, &String, &Target) -> bool) {
-    let inputs = draft.inputs;
-    let uid = draft.state.header.uid.clone();
+/// Releases the rollout's claims on the objects that match `on_target` in the members that match `in_member`.
+fn release_claims(
+    draft: &mut Draft<'_>,
+    in_member: impl Fn(&RolloutState, &String) -> bool,
+    on_target: impl Fn(&Target) -> bool,
+) {
     // Several phases may release the same claim.
-    let already_released: BTreeSet<_> = draft
-        .commands
-        .iter()
-        .filter_map(|command| match command {
-            Command::Release { member, target } => Some((member, target)),
-            _ => None,
-        })
-        .collect();
-    let should_release = |member: &String, target: &Target| {
-        !keep(&draft.state, member, target) && !already_released.contains(&(member, target))
-    };
-    let mut releasable = inputs.claims.held_by(&uid).filter(|(member, target)| should_release(member, target));
-    let released = releasable.by_ref().take(CLAIMS_PER_BATCH_MEMBER * inputs.batch_size).collect::<Vec<_>>();
-    let has_more = releasable.next().is_some();
-    for (member, target) in released {
-        draft.push_command(Command::Release { member: member.clone(), target: target.clone() });
+    let is_release = |command: &&Command| matches!(command, Command::Release { .. });
+    let releases: Vec<Command> = draft.commands.iter().filter(is_release).cloned().collect();
+    let remaining = Claims { held: draft.inputs.claims.held.after(&releases), ..Claims::default() };
+    let uid = draft.state.header.uid.clone();
+    for (mut members, mut targets) in remaining.held_by(&uid) {
+        targets.retain(|target| on_target(target));
+        members.retain(|member| !targets.is_empty() && in_member(&draft.state, member));
+        if !members.is_empty() {
+            let (members, targets) = (members.into_iter().cloned().collect(), targets.into_iter().cloned().collect());
+            draft.push_command(Command::Release { members, targets });
+        }
     }
-    draft.has_more |= has_more;
 }

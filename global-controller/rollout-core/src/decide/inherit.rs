@@ -18,18 +18,22 @@ use crate::model::decision::{Command, EventKind};
 use crate::progress::reports::rollback_report;
 use crate::progress::rollback::convert_to_rollback;
 use crate::{
-    Campaign, MemberPhase, MemberRecord, PayloadKind, RetainedState, RetainedStates, Run, RunPhase, UpdateStatus,
+    Campaign, MemberPhase, MemberRecord, PayloadKind, RetainedState, RetainedStates, Run, RunPhase, Target,
+    UpdateStatus,
 };
 
 /// The maximum number of deleted rollouts in [`PreviousStateOrigin::rollouts`], as set by the schema. A rollout is added to an
 /// existing list only if it was deleted before its agent reported.
 const MAX_ORIGINS: usize = 8;
+/// The maximum number of objects that identify a retained state. The store has a copy of them for each member.
+const MAX_RETAINED_TARGETS: usize = 100;
 
 /// Retains the previous state of a member of a deleted rollout, unless its update succeeded or it has rolled back.
 /// Returns whether the member has such a state. If the transaction is full, `has_more` is set instead.
 pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
-    let Some(state) = state_to_retain(draft, name) else { return false };
+    let Some(mut state) = state_to_retain(draft, name) else { return false };
     if draft.reserve_member(name) {
+        state.targets = draft.state.run().map(retained_targets).unwrap_or_default().into();
         let uid = draft.state.header.uid.clone();
         draft.push_command(Command::SetRetained { uid, member: name.to_owned(), state: Some(Box::new(state)) });
         if let Some(record) = draft.record_mut(name) {
@@ -39,6 +43,14 @@ pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &str) -> bool {
     true
 }
 
+/// Returns the objects by which a successor finds the retained states of a run. Workloads take precedence.
+fn retained_targets(run: &Run) -> BTreeSet<Target> {
+    let Some(manifests) = run.payload.manifests() else { return targets_of(&run.payload).into_iter().collect() };
+    let (workloads, others): (Vec<_>, Vec<_>) = manifests.objects.iter().partition(|object| object.serves_requests());
+    workloads.into_iter().chain(others).take(MAX_RETAINED_TARGETS).map(Target::of_object).collect()
+}
+
+/// Returns the state to retain for a member, without its targets.
 fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     let (header, run, record) = (&draft.state.header, draft.state.run()?, draft.state.members.get(name)?);
     if !draft.state.is_updated(record) || matches!(record.phase, MemberPhase::RolledBack { .. }) {
@@ -55,7 +67,7 @@ fn state_to_retain(draft: &Draft<'_>, name: &str) -> Option<RetainedState> {
     origin.containers = record.containers.iter().cloned().collect();
     Some(RetainedState {
         since: draft.inputs.now,
-        targets: targets_of(&run.payload).into_iter().collect(),
+        targets: BTreeSet::new().into(),
         binding_serial: draft.inputs.binding(name)?.serial,
         kind: PayloadKind::of(&run.payload.content),
         previous: record.previous.clone()?,

@@ -175,5 +175,5 @@ fn claim_target(draft: &mut Draft<'_>, name: &str, target: &Target) {
     let created_at = draft.inputs.desired.rollout().map_or(0, |rollout| rollout.created_at);
     let header = &draft.state.header;
     let claim = Claim { uid: header.uid.clone(), rollout: header.name.clone(), created_at };
-    draft.push_command(Command::Claim { member: name.to_owned(), target: target.clone(), claim });
+    draft.push_command(Command::Claim { members: vec![name.to_owned()], targets: vec![target.clone()], claim });
 }

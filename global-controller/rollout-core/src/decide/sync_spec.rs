@@ -41,8 +41,7 @@ pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selectio
     let claimed_members = claims::acquire_claims(draft, rollout, selection, new_payload.is_some());
     let extends = needs_extending_run(&draft.state, rollout, &claimed_members.members, inputs);
     if let Some(payload) = new_payload.or(rollout.payload.as_ref().filter(|_| extends)) {
-        // Starting while claims are still to be taken would exclude those members.
-        let has_all_claims = !claimed_members.members.is_empty() && !draft.has_more;
+        let can_start = !claimed_members.members.is_empty() && !draft.has_more;
         let restoring = revert::restoring_campaign(draft, rollout, payload, &claimed_members.members);
         let has_metric_source = restoring.is_some() || missing_source(rollout, &draft.inputs.gates).is_none();
         let claimed: BTreeSet<&String> = claimed_members.members.iter().collect();
@@ -50,7 +49,7 @@ pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selectio
             && !has_irreplaceable_member(&draft.state, rollout, &selection.members, inputs, |name| {
                 !claimed.contains(name)
             });
-        if has_all_members && has_all_claims && has_metric_source && draft.inputs.hub_fresh {
+        if has_all_members && can_start && has_metric_source && draft.inputs.hub_fresh {
             let campaign = restoring
                 .unwrap_or_else(|| start::new_campaign(draft, rollout, payload, &claimed_members.members, extends));
             start::start_run(draft, rollout, campaign);

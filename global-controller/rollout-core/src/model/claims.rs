@@ -4,31 +4,10 @@
 //! the holder's header is unchanged, so a decision's view of its own claims is still valid at commit time. A rollout
 //! that has not started takes all of its claims or none, which prevents deadlock.
 
-use std::collections::BTreeMap;
-
 use crds::Content;
 use serde::{Deserialize, Serialize};
 
-use crate::{Map, Millis, RetainedStates, Rollout, Target};
-
-/// A claim on one object in one member.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Claim {
-    /// The holder's `metadata.uid`.
-    pub uid: String,
-    /// The holder's `metadata.name`.
-    pub rollout: String,
-    /// The holder's `metadata.creationTimestamp`. Among rollouts that have not started, the oldest has priority.
-    #[serde(default)]
-    pub created_at: Millis,
-}
-
-/// The claims in one member. Members with the same claims share one value.
-pub type MemberClaims = crds::CopyOnWrite<BTreeMap<Target, Claim>>;
-
-/// The claims by member and target.
-pub type ClaimTable = Map<MemberClaims>;
+use crate::{Claim, ClaimTable, RetainedStates, Rollout, Target};
 
 /// The claims that a decision about one rollout depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,34 +24,22 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Returns the claims of one rollout as `(member, target)` pairs.
-    pub fn held_by<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = (&'a String, &'a Target)> {
-        self.held.iter().flat_map(move |(member, claims)| {
-            claims.iter().filter(move |(_, claim)| claim.uid == uid).map(move |(target, _)| (member, target))
+    /// Returns the claims of one rollout as pairs of members and the objects that it holds in each of them.
+    pub fn held_by<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = (Vec<&'a String>, Vec<&'a Target>)> {
+        self.held.groups().into_iter().filter_map(move |(claims, members)| {
+            let own: Vec<_> = claims.iter().filter(|(_, claim)| claim.uid == uid).map(|(target, _)| target).collect();
+            (!own.is_empty()).then_some((members, own))
         })
+    }
+
+    /// Returns whether the rollout `uid` holds all `targets` in a member.
+    pub(crate) fn holds_all(&self, uid: &str, member: &str, targets: &[Target]) -> bool {
+        targets.iter().all(|target| self.holder(member, target).is_some_and(|claim| claim.uid == uid))
     }
 
     /// Returns the claim on an object in a member, if any.
     pub fn holder(&self, member: &str, target: &Target) -> Option<&Claim> {
         self.held.get(member)?.get(target)
-    }
-
-    /// Records a claim and returns the claim that it replaced.
-    pub fn insert(&mut self, member: &str, target: &Target, claim: Claim) -> Option<Claim> {
-        if !self.held.contains_key(member) {
-            self.held.insert(member.to_owned(), MemberClaims::default());
-        }
-        self.held.get_mut(member)?.insert(target.clone(), claim)
-    }
-
-    /// Removes a claim and returns it.
-    pub fn release(&mut self, member: &str, target: &Target) -> Option<Claim> {
-        let held = self.held.get_mut(member)?;
-        let before = held.remove(target);
-        if held.is_empty() {
-            self.held.remove(member);
-        }
-        before
     }
 
     pub(crate) fn reservation(&self, member: &str, target: &Target) -> Option<&Claim> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::RolloutAssignmentSpec;
 use serde::Serialize;
 
-use crate::{Claim, Millis, RetainedState, RolloutState, Target};
+use crate::{Claim, ClaimTable, Millis, RetainedState, RolloutState, Target};
 
 /// An [`Inputs::batch_size`](crate::Inputs::batch_size) whose decisions fit in one transaction of any store backend.
 pub const MIN_BATCH_SIZE: usize = 30;
@@ -43,21 +43,21 @@ pub enum Command {
         /// The member.
         member: String,
     },
-    /// Writes a claim on an unclaimed object.
+    /// Writes a claim on unclaimed objects.
     Claim {
-        /// The member.
-        member: String,
-        /// The object.
-        target: Target,
+        /// The members.
+        members: Vec<String>,
+        /// The objects in each of these members.
+        targets: Vec<Target>,
         /// The claim to write.
         claim: Claim,
     },
-    /// Deletes a claim that this rollout holds.
+    /// Deletes claims that this rollout holds.
     Release {
-        /// The member.
-        member: String,
-        /// The object.
-        target: Target,
+        /// The members.
+        members: Vec<String>,
+        /// The objects in each of these members.
+        targets: Vec<Target>,
     },
     /// Writes or deletes the previous state that a deleted rollout left for a member.
     SetRetained {
@@ -88,6 +88,22 @@ impl Command {
     /// Returns whether the command takes or releases a claim.
     pub fn changes_claim(&self) -> bool {
         matches!(self, Self::Claim { .. } | Self::Release { .. })
+    }
+}
+
+impl ClaimTable {
+    /// Returns the claims after `commands` are committed.
+    #[must_use]
+    pub fn after(&self, commands: &[Command]) -> Self {
+        let mut table = self.clone();
+        for command in commands {
+            match command {
+                Command::Claim { members, targets, claim } => table.claim(members, targets, claim),
+                Command::Release { members, targets } => table.release(members, targets),
+                _ => {}
+            }
+        }
+        table
     }
 }
 

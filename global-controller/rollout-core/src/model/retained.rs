@@ -19,8 +19,8 @@ const MAX_RETAINED_ROLLOUTS: usize = 256;
 pub struct RetainedState {
     /// The time of the deletion.
     pub since: Millis,
-    /// The objects of the deleted rollout. The next rollout that claims one of them inherits the state.
-    pub targets: BTreeSet<Target>,
+    /// Up to 100 objects of the deleted rollout. The next rollout that claims one of them inherits the state.
+    pub targets: crds::CopyOnWrite<BTreeSet<Target>>,
     /// The serial number of the member's binding. The state is void once the member is bound to another cluster.
     pub binding_serial: i64,
     /// The kind of payload. Only a rollout with the same kind can restore the state.

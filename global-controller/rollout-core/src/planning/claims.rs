@@ -6,10 +6,8 @@ use super::catch_up::catch_up_after_failure;
 use super::selection::select_members;
 use crate::model::claims::targets_of;
 use crate::{
-    Claim, ClaimTable, Claims, Map, MemberClaims, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target,
-    claim_of, targets,
+    Claim, ClaimTable, Claims, Map, MemberInfo, Millis, Rollout, RolloutState, RunPhase, Target, claim_of, targets,
 };
-use crds::CopyOnWrite;
 
 /// A rollout that could start if it acquired its claims.
 #[derive(Clone, Copy, Debug)]
@@ -23,8 +21,8 @@ pub struct Contender<'a> {
 /// The availability of the claims that a rollout needs on its selected members.
 #[derive(Debug, Default)]
 pub(crate) struct ClaimAvailability {
-    /// The uncontested members that have unclaimed targets, each with those targets.
-    pub free: Vec<(String, CopyOnWrite<Vec<Target>>)>,
+    /// Groups of uncontested members, each with the targets that are unclaimed in them.
+    pub free: Vec<(Vec<String>, Vec<Target>)>,
     /// The members that other rollouts have claimed, keyed by rollout name.
     pub contested: BTreeMap<String, Vec<String>>,
 }
@@ -38,22 +36,25 @@ impl ClaimAvailability {
     /// Checks the given `targets` on all `members`.
     pub fn for_targets(rollout: &Rollout, targets: &[Target], members: &[String], claims: &Claims) -> Self {
         let mut availability = Self::default();
-        // Most members have the same claims as the one before, and a payload can have hundreds of objects.
-        let claims_in = |member: &String| (claims.held.get(member), claims.reserved.get(member));
-        for group in members.chunk_by(|member, next| claims_in(member) == claims_in(next)) {
-            let member = &group[0];
-            let conflicting_claim = targets.iter().find_map(|target| {
-                let held = claims.holder(member, target).filter(|claim| claim.uid != rollout.uid);
-                held.or_else(|| claims.reservation(member, target))
+        // The conflicting claim and the index in `free`, for each distinct state of a member.
+        let mut results = BTreeMap::new();
+        for member in members {
+            let key = (claims.held.get(member), claims.reserved.get(member));
+            let (conflict, index) = *results.entry(key).or_insert_with(|| {
+                let conflict = targets.iter().find_map(|target| {
+                    let held = claims.holder(member, target).filter(|claim| claim.uid != rollout.uid);
+                    held.or_else(|| claims.reservation(member, target))
+                });
+                let free = targets.iter().filter(|target| claims.holder(member, target).is_none());
+                availability.free.push((Vec::new(), free.cloned().collect()));
+                (conflict, availability.free.len() - 1)
             });
-            let free: CopyOnWrite<Vec<_>> =
-                targets.iter().filter(|target| claims.holder(member, target).is_none()).cloned().collect();
-            if let Some(claim) = conflicting_claim {
-                availability.contested.entry(claim.rollout.clone()).or_default().extend_from_slice(group);
-            } else if !free.is_empty() {
-                availability.free.extend(group.iter().map(|member| (member.clone(), free.clone())));
+            match conflict {
+                Some(claim) => availability.contested.entry(claim.rollout.clone()).or_default().push(member.clone()),
+                None => availability.free[index].0.push(member.clone()),
             }
         }
+        availability.free.retain(|(members, targets)| !members.is_empty() && !targets.is_empty());
         availability
     }
 
@@ -94,7 +95,7 @@ pub fn reserved_by_older(
         .chain([rollout])
         .map(|rollout| (rollout.uid.as_str(), rollout))
         .collect();
-    let mut reserved: BTreeMap<String, MemberClaims> = BTreeMap::new();
+    let mut reserved = ClaimTable::default();
     for older in older {
         let selection = select_members(older, members);
         let is_blocked = |member: &String, target: &Target| {
@@ -105,20 +106,16 @@ pub fn reserved_by_older(
             holder.is_some_and(has_priority) || reserved.get(member).is_some_and(|claims| claims.contains_key(target))
         };
         let targets = targets(older);
+        let distinct: BTreeMap<_, _> =
+            selection.members.iter().map(|member| ((held.get(member), reserved.get(member)), member)).collect();
         let is_any_blocked =
-            selection.members.iter().any(|member| targets.iter().any(|target| is_blocked(member, target)));
+            distinct.into_values().any(|member| targets.iter().any(|target| is_blocked(member, target)));
         if is_any_blocked || !selection.missing.is_empty() {
             continue;
         }
-        let wanted: MemberClaims = targets.iter().map(|target| (target.clone(), claim_of(older))).collect();
-        for member in selection.members {
-            reserved
-                .entry(member)
-                .and_modify(|claims| claims.extend(wanted.clone().into_inner()))
-                .or_insert_with(|| wanted.clone());
-        }
+        reserved.claim(&selection.members, &targets, &claim_of(older));
     }
-    reserved.into_iter().collect()
+    reserved
 }
 
 fn priority_key(rollout: &Rollout) -> (Millis, &str) {

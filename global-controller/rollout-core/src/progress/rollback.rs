@@ -7,7 +7,7 @@ use crds::{AssignedManifests, PreviousState, ReportOutcome, RolloutAssignmentSpe
 
 use super::reports::confirms_applied;
 use crate::common::member_groups::MemberGroups;
-use crate::{Inputs, MemberInfo, MemberPhase, MemberRecord, Millis, Reachability, RolloutState, Run, UpdateStatus};
+use crate::{Inputs, MemberInfo, MemberPhase, MemberRecord, Millis, Reachability, RolloutState, UpdateStatus};
 
 /// The rollback category of an updated member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

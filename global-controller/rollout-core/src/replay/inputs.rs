@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::MapDiff;
 use crate::planning::impact::{annotations_read, concerns_member};
 use crate::{
-    Claims, Command, Inputs, Map, MemberClaims, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts, RetainedState,
+    ClaimTable, Claims, Command, Inputs, Map, MemberInfo, Millis, ReceivedAlert, ReceivedAlerts, RetainedState,
     RolloutState, Sample, SampleKey, Samples,
 };
 
@@ -31,11 +31,11 @@ pub struct InputsDiff {
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
     pub reports: MapDiff<RolloutAssignmentStatus>,
     /// The members whose claims changed.
-    #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
-    pub held: MapDiff<MemberClaims>,
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub held: ClaimTable,
     /// The members whose reservations by older rollouts changed.
-    #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
-    pub reserved: MapDiff<MemberClaims>,
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub reserved: ClaimTable,
     /// The deleted rollouts whose retained previous states changed.
     #[serde(default, skip_serializing_if = "MapDiff::is_empty")]
     pub retained: MapDiff<Map<RetainedState>>,
@@ -82,12 +82,8 @@ impl Inputs {
                     self.assignments.remove(member);
                     self.reports.remove(member);
                 }
-                Command::Claim { member, target, claim } => {
-                    self.claims.insert(member, target, claim.clone());
-                }
-                Command::Release { member, target } => {
-                    self.claims.release(member, target);
-                }
+                Command::Claim { members, targets, claim } => self.claims.held.claim(members, targets, claim),
+                Command::Release { members, targets } => self.claims.held.release(members, targets),
                 Command::SetRetained { uid, member, state } => {
                     self.claims.retained.set(uid, member, state.as_deref().cloned());
                 }
@@ -111,8 +107,8 @@ impl Inputs {
             members: MapDiff::between(&self.members, &next.members),
             assignments: MapDiff::between(&self.assignments, &next.assignments),
             reports: MapDiff::between(&self.reports, &next.reports),
-            held: MapDiff::between(&self.claims.held, &next.claims.held),
-            reserved: MapDiff::between(&self.claims.reserved, &next.claims.reserved),
+            held: self.claims.held.diff_to(&next.claims.held),
+            reserved: self.claims.reserved.diff_to(&next.claims.reserved),
             retained: MapDiff::between(&self.claims.retained.0, &next.claims.retained.0),
             samples: MapDiff::between(&self.samples, &next.samples),
             alerts: MapDiff::between(&self.alerts, &next.alerts),
@@ -138,8 +134,8 @@ impl Inputs {
         members.apply(&mut self.members);
         assignments.apply(&mut self.assignments);
         reports.apply(&mut self.reports);
-        held.apply(&mut self.claims.held);
-        reserved.apply(&mut self.claims.reserved);
+        self.claims.held.apply_diff(held);
+        self.claims.reserved.apply_diff(reserved);
         retained.apply(&mut self.claims.retained.0);
         samples.apply(&mut self.samples);
         alerts.apply(&mut self.alerts);
@@ -168,7 +164,7 @@ impl Inputs {
         let uploaded = self.recovery.as_ref().map_or(0, |recovery| recovery.assignments.len());
         self.assignments.len()
             + self.reports.len()
-            + self.claims.held.len() * self.claims.held.values().next().map_or(0, |claims| claims.len())
+            + self.claims.held.values().next().map_or(0, |claims| claims.len())
             + self.samples.len()
             + uploaded
     }

@@ -234,12 +234,8 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
                 after.assignments.insert(member.clone(), RolloutAssignment::new("checkout", (**spec).clone()));
             }
             Command::Forget { member } => drop(after.assignments.remove(member)),
-            Command::Claim { member, target, claim } => {
-                after.claims.insert(member, target, claim.clone());
-            }
-            Command::Release { member, target } => {
-                after.claims.release(member, target);
-            }
+            Command::Claim { members, targets, claim } => after.claims.held.claim(members, targets, claim),
+            Command::Release { members, targets } => after.claims.held.release(members, targets),
             Command::SetRetained { uid, member, state } => {
                 after.claims.retained.set(uid, member, state.as_deref().cloned());
             }

@@ -1,13 +1,15 @@
 //! Rule 7: only one rollout at a time may change a target in a member, and conflicts name the holder of the claim.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Phase, ReportOutcome};
 use rollout_core::{
-    Claim, ClaimTable, Contender, Map, MemberInfo, Reachability, Rollout, claim_of, reserved_by_older, targets,
+    Claim, ClaimTable, Contender, DesiredState, Inputs, Map, MemberInfo, Payload, Reachability, Rollout, claim_of,
+    decide, reserved_by_older, targets,
 };
+use serde_json::json;
 
-use crate::simulation::{Simulation, Spec, claims::is_claim_command};
+use crate::simulation::{Simulation, Spec};
 
 const CHECKOUT: &str = "Deployment.apps/shop/checkout";
 
@@ -64,13 +66,8 @@ fn rule_07_rollout_that_cannot_start_claims_nothing() {
 #[test]
 fn rule_07_younger_unstarted_rollout_yields_claims_to_the_older() {
     let mut sim = Simulation::with_fleet(60, Spec::selecting("[{setWeight: 100}]"));
-    sim.batch_size = 1;
-    assert_eq!(sim.decide_claims().len(), 40, "the limit of one decision");
-    assert_eq!(
-        (sim.more, sim.state.header.runs_started),
-        (true, 0),
-        "no member is assigned before all claims are acquired"
-    );
+    let ours = sim.rollout().unwrap().clone();
+    sim.claims.held.claim(&sim.member_names()[..40], &targets(&ours), &claim_of(&ours));
     sim.add_pending_claim("older", "m60");
     assert_eq!(sim.decide_claims().len(), 40);
     assert_eq!((sim.claimed_members().len(), sim.reason()), (0, "Conflicted"));
@@ -184,17 +181,42 @@ fn rule_07_run_from_a_version_without_claims_acquires_them_before_assigning() {
     sim.decide();
     sim.claims = rollout_core::Claims::default();
     let planned = sim.state.planned_members().to_vec();
-    sim.batch_size = 1;
-    let first = sim.propose();
-    assert!(
-        first.has_more && first.commands.iter().all(is_claim_command),
-        "30 members are not observed yet, but claims come first"
-    );
-    sim.commit(first);
-    assert_eq!(sim.state.planned_members(), planned, "the plan is unchanged in the meantime");
-    sim.batch_size = rollout_core::MIN_BATCH_SIZE;
     assert_eq!(sim.decide_commands().len(), 30);
+    assert_eq!(sim.state.planned_members(), planned);
     assert_eq!(sim.claimed_members().len(), 60);
+}
+
+#[test]
+fn rule_07_claims_cost_objects_plus_members() {
+    const MAX_BYTES: usize = 100 * (500 + 2_000);
+    let sim = Simulation::with_fleet(2_000, Spec::selecting("[{setWeight: 1}]"));
+    let object = |number| {
+        crds::Manifest(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("c{number}")}}))
+    };
+    let manifests = crds::Manifests::of(&(0..500).map(object).collect::<Vec<_>>());
+    let payload = Some(Payload::new(crds::Content::Manifests(manifests).into()));
+    let rollout = Rollout { payload, ..Rollout::clone(sim.rollout().unwrap()) }.into();
+    let before = Inputs { desired: DesiredState::Present { rollout }, ..sim.inputs() };
+    let (mut inputs, mut state, fence) = (before.clone(), sim.state, crds::Fence { epoch: 1, generation: 1 });
+    let mut commit = |inputs: &mut Inputs| {
+        let decision = decide(&state, inputs);
+        assert!(json!(decision.commands).to_string().len() < MAX_BYTES);
+        inputs.apply_commands(&decision.commands, fence);
+        state = decision.state;
+    };
+
+    commit(&mut inputs);
+    let held = &inputs.claims.held;
+    let copies: BTreeSet<_> = held.values().map(|claims| &raw const **claims).collect();
+    assert_eq!((held.len(), held["m2000"].len(), copies.len()), (2_000, 500, 1));
+    assert!(json!([inputs.claims, before.diff_to(&inputs, fence)]).to_string().len() < MAX_BYTES);
+    assert!(inputs.entry_count() < 2_500);
+
+    inputs.desired = DesiredState::Deleted { generation: 2 };
+    for _ in 0..3 {
+        commit(&mut inputs);
+    }
+    assert_eq!(inputs.claims.held.len(), 0);
 }
 
 // Pending claims of other rollouts that have not started.
@@ -222,7 +244,7 @@ fn rollout(name: &str, created_at: i64, targets: &[&str]) -> Rollout {
 
 fn held_by(claim: &Claim, member: &str) -> ClaimTable {
     let target = targets(&rollout("any", 0, &["m1"])).remove(0);
-    [(member.to_owned(), [(target, claim.clone())].into())].into_iter().collect()
+    [(member.to_owned(), [(target, claim.clone())].into_iter().collect())].into_iter().collect()
 }
 
 /// Returns the members that older rollouts are about to claim, each with the name of that rollout.
@@ -239,7 +261,7 @@ fn pending_claims(others: &[(&Rollout, bool)], held: &ClaimTable) -> Vec<String>
 
 #[test]
 fn rule_07_simultaneous_claims_are_ordered_by_creation_time_then_uid() {
-    let none = ClaimTable::new();
+    let none = ClaimTable::default();
     let (older, younger) = (rollout("older", 99, &["m1"]), rollout("younger", 101, &["m2"]));
     let (lower, higher) = (rollout("a", 100, &["m2"]), rollout("z", 100, &["m3"]));
     assert_eq!(pending_claims(&[(&older, false), (&younger, false)], &none), ["m1 older"]);
@@ -260,12 +282,12 @@ fn rule_07_older_rollout_that_cannot_get_all_claims_blocks_no_other() {
     );
     let missing_target = rollout("without", 1, &["m1", "m9"]);
     assert_eq!(
-        pending_claims(&[(&missing_target, false)], &ClaimTable::new()),
+        pending_claims(&[(&missing_target, false)], &ClaimTable::default()),
         [""; 0],
         "one of its targets is missing"
     );
     let oldest = rollout("oldest", 0, &["m2"]);
-    assert_eq!(pending_claims(&[(&older, false), (&oldest, false)], &ClaimTable::new()), ["m2 oldest"]);
+    assert_eq!(pending_claims(&[(&older, false), (&oldest, false)], &ClaimTable::default()), ["m2 oldest"]);
 }
 
 #[test]

@@ -22,6 +22,11 @@ fn target() -> Target {
     Target { kind: part("Deployment.apps"), namespace: part("shop"), name: part("checkout") }
 }
 
+/// Returns every combination of a member and a target.
+pub fn pairs<'a>(members: &'a [String], targets: &'a [Target]) -> impl Iterator<Item = (&'a String, &'a Target)> {
+    members.iter().flat_map(move |member| targets.iter().map(move |target| (member, target)))
+}
+
 /// Retains the claims that satisfy `predicate`.
 pub fn retain(table: &mut ClaimTable, predicate: impl Fn(&Claim) -> bool) {
     let retained = table.iter().map(|(member, claims)| {
@@ -35,15 +40,12 @@ pub fn retain(table: &mut ClaimTable, predicate: impl Fn(&Claim) -> bool) {
 impl Simulation {
     /// Makes another rollout claim this member, unless it is already claimed.
     pub fn claim_for(&mut self, rollout: &str, member: &str) {
-        if self.claims.holder(member, &target()).is_none() {
-            self.claims.insert(member, &target(), claim_of(rollout));
-        }
+        self.claims.held.claim(&[member], &[target()], &claim_of(rollout));
     }
 
     /// Registers a pending claim on this member by an older rollout that has not started yet.
     pub fn add_pending_claim(&mut self, rollout: &str, member: &str) {
-        let pending = [(target(), claim_of(rollout))].into_iter().collect();
-        self.claims.reserved.insert(member.to_owned(), pending);
+        self.claims.reserved.claim(&[member], &[target()], &claim_of(rollout));
     }
 
     /// Releases all held and pending claims of another rollout.
@@ -55,15 +57,16 @@ impl Simulation {
 
     /// Returns the members that this rollout has claimed.
     pub fn claimed_members(&self) -> BTreeSet<String> {
-        self.claims.held_by(&self.state.header.uid).map(|(member, _)| member.clone()).collect()
+        self.claims.held_by(&self.state.header.uid).flat_map(|(members, _)| members).cloned().collect()
     }
 
     /// Makes one decision like `decide`, and returns only the claim commands.
     pub fn decide_claims(&mut self) -> Vec<String> {
         let decision = self.propose();
-        let lines = decision.commands.iter().filter(|command| is_claim_command(command)).map(format_command).collect();
+        let texts: Vec<_> =
+            decision.commands.iter().filter(|command| is_claim_command(command)).map(format_command).collect();
         self.commit(decision);
-        lines
+        texts.iter().flat_map(|text| text.lines()).map(str::to_owned).collect()
     }
 
     /// Returns the claims after the decision is committed.
@@ -71,15 +74,20 @@ impl Simulation {
         let mut claims = self.claims.clone();
         for command in &decision.commands {
             match command {
-                Command::Claim { member, target, claim } => {
+                Command::Claim { members, targets, claim } => {
                     assert_eq!(claim.uid, decision.state.header.uid, "claimed for another rollout");
-                    let before = claims.insert(member, target, claim.clone());
-                    assert!(before.is_none(), "{member} was already claimed");
+                    for (member, target) in pairs(members, targets) {
+                        assert!(claims.holder(member, target).is_none(), "{member} was already claimed");
+                    }
+                    claims.held.claim(members, targets, claim);
                 }
-                Command::Release { member, target } => {
-                    let before = claims.release(member, target);
-                    let ours = before.is_some_and(|claim| claim.uid == decision.state.header.uid);
-                    assert!(ours, "released another rollout's claim on {member}");
+                Command::Release { members, targets } => {
+                    for (member, target) in pairs(members, targets) {
+                        let ours =
+                            claims.holder(member, target).is_some_and(|claim| claim.uid == decision.state.header.uid);
+                        assert!(ours, "released another rollout's claim on {member}");
+                    }
+                    claims.held.release(members, targets);
                 }
                 Command::SetRetained { uid, member, state } => {
                     claims.retained.set(uid, member, state.as_deref().cloned());

@@ -22,6 +22,14 @@ impl Simulation {
     }
 }
 
+/// Formats one line for each member and object.
+fn format_claims(verb: &str, members: &[String], targets: &[rollout_core::Target]) -> String {
+    claims::pairs(members, targets)
+        .map(|(member, target)| format!("{verb} {member}: {target}"))
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
 pub fn format_command(command: &Command) -> String {
     match command {
         Command::Assign { member, spec } => {
@@ -43,8 +51,8 @@ pub fn format_command(command: &Command) -> String {
         Command::SetRetained { member, .. } => format!("Inherit {member}"),
         Command::AcceptHub => "AcceptHub".to_owned(),
         Command::DeleteUpload { member } => format!("DeleteUpload {member}"),
-        Command::Claim { member, target, .. } => format!("Claim {member}: {target}"),
-        Command::Release { member, target } => format!("Release {member}: {target}"),
+        Command::Claim { members, targets, .. } => format_claims("Claim", members, targets),
+        Command::Release { members, targets } => format_claims("Release", members, targets),
         Command::EmitEvent { event } => format!("{:?} {}: {}", event.kind, event.reason, event.message),
         Command::ReleaseFinalizer => "ReleaseFinalizer".to_owned(),
     }

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rollout_core::{Claim, ClaimTable, MemberClaims, Target};
+use rollout_core::{Claim, ClaimTable, Target};
 
-use super::interner::Interner;
 use crate::common::records::ClaimsRecord;
 
 /// All claims in the store.
@@ -79,11 +78,21 @@ impl ClaimIndex {
     }
 
     fn build_table(&self, uid: &str, targets: &[Target], hub: &str) -> ClaimTable {
-        let mut others: BTreeMap<String, Vec<(&Target, &Claim)>> = BTreeMap::new();
-        for target in targets {
-            for (member, claim) in self.claims_of_others(uid, target) {
-                others.entry(member.to_owned()).or_default().push((target, claim));
+        let mut table = self.held_by(uid);
+        let holders: BTreeSet<&String> =
+            targets.iter().filter_map(|target| self.by_target.get(target)).flatten().collect();
+        for (held, _) in
+            holders.into_iter().filter(|holder| *holder != uid).filter_map(|holder| self.by_holder.get(holder))
+        {
+            for (claims, members) in held.groups() {
+                let shared: Vec<Target> =
+                    targets.iter().filter(|target| claims.contains_key(target)).cloned().collect();
+                if let Some(claim) = shared.first().and_then(|target| claims.get(target)) {
+                    table.claim(&members, &shared, claim);
+                }
             }
+        }
+        for target in targets {
             // Targets are sorted by kind and namespace, and only those that share both can overlap.
             let first = Target { name: String::new(), ..target.clone() };
             let is_sibling = |alias: &&Target| alias.kind == target.kind && alias.namespace == target.namespace;
@@ -96,20 +105,12 @@ impl ClaimIndex {
                 for (alias_member, claim) in self.claims_of_others(uid, alias) {
                     let Some(name) = alias.name_on_hub(alias_member, hub) else { continue };
                     if let Some(member) = target.member_for(&name, hub) {
-                        others.entry(member.to_owned()).or_default().push((target, claim));
+                        table.claim(&[member], std::slice::from_ref(target), claim);
                     }
                 }
             }
         }
-        let (mut table, mut distinct) = (self.held_by(uid), Interner::default());
-        for (member, found) in others {
-            let mut claims: MemberClaims = table.get(&member).cloned().unwrap_or_default();
-            for (target, claim) in found {
-                claims.entry(target.clone()).or_insert_with(|| claim.clone());
-            }
-            distinct.intern(Some(&mut claims));
-            table.insert(member, claims);
-        }
+
         table
     }
 
@@ -134,9 +135,9 @@ mod tests {
     }
 
     fn take(index: &mut ClaimIndex, uid: &str, member: &str, target: &Target) {
-        let command =
-            rollout_core::Command::Claim { member: member.to_owned(), target: target.clone(), claim: claim(uid) };
-        index.set(uid, ClaimsRecord::after(&index.held_by(uid), &[command]).as_ref());
+        let mut held = index.held_by(uid);
+        held.claim(&[member], std::slice::from_ref(target), &claim(uid));
+        index.set(uid, ClaimsRecord::of(&held).as_ref());
     }
 
     #[test]
@@ -186,6 +187,22 @@ mod tests {
     }
 
     #[test]
+    fn members_share_the_claims_of_other_rollouts() {
+        let targets: Vec<_> = (0..500).map(|number| target(&number.to_string())).collect();
+        let mut index = ClaimIndex::default();
+        for (first, uid) in ["a", "b"].into_iter().enumerate() {
+            let members = (first..2_000).step_by(2).map(|number| format!("m{number}")).collect();
+            index.set(
+                uid,
+                Some(&ClaimsRecord { holder: claim(uid), groups: vec![(targets.iter().cloned().collect(), members)] }),
+            );
+        }
+        let table = index.table("a", &targets, "hub");
+        let copies: BTreeSet<_> = table.values().map(|claims| &raw const **claims).collect();
+        assert_eq!((table.len(), copies.len()), (2_000, 2));
+    }
+
+    #[test]
     fn record_lists_each_object_and_member_once() {
         let mut index = ClaimIndex::default();
         for member in ["m1", "m2", "m3"] {
@@ -193,7 +210,7 @@ mod tests {
                 take(&mut index, "a", member, &target(name));
             }
         }
-        let record = ClaimsRecord::after(&index.held_by("a"), &[]).unwrap();
+        let record = ClaimsRecord::of(&index.held_by("a")).unwrap();
         assert_eq!(
             record.groups.iter().map(|(targets, members)| (targets.len(), members.len())).collect::<Vec<_>>(),
             [(2, 3)]

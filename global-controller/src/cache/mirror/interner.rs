@@ -6,11 +6,11 @@ use std::hash::Hash;
 use crds::{
     AssignedManifests, AssignedRollout, AssignedWorkload, CopyOnWrite, RolloutAssignmentSpec, RolloutAssignmentStatus,
 };
-use rollout_core::MemberRecord;
+use rollout_core::{MemberRecord, RetainedState, Target};
 
 /// One shared copy of each value that is in use.
 #[derive(Clone, Debug)]
-pub(super) struct Interner<T> {
+struct Interner<T> {
     values: HashSet<CopyOnWrite<T>>,
     /// The size at which unused values are dropped. It is reset to twice the remaining size, so the total cost is linear.
     sweep_at: usize,
@@ -54,6 +54,7 @@ pub(super) struct RecordInterner {
     manifests: Interner<AssignedManifests>,
     images: Interner<BTreeMap<String, String>>,
     containers: Interner<BTreeSet<String>>,
+    targets: Interner<BTreeSet<Target>>,
 }
 
 impl RecordInterner {
@@ -69,6 +70,11 @@ impl RecordInterner {
     pub fn intern_report(&mut self, rollout: &mut CopyOnWrite<AssignedRollout>, status: &mut RolloutAssignmentStatus) {
         self.rollouts.intern(Some(rollout));
         self.images.intern(status.workload.as_mut().map(|workload| &mut workload.images));
+    }
+
+    pub fn intern_retained(&mut self, mut state: RetainedState) -> RetainedState {
+        self.targets.intern(Some(&mut state.targets));
+        state
     }
 
     pub fn intern_record(&mut self, record: &mut MemberRecord) {

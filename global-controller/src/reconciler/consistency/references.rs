@@ -278,21 +278,22 @@ impl StoreIndex {
     }
 
     fn check_claims(&self, violations: &mut Vec<Violation>) {
-        let mut holders: BTreeMap<&Target, Vec<(&Claim, &ClaimTable)>> = BTreeMap::new();
+        let mut holders: BTreeMap<&Target, Vec<&String>> = BTreeMap::new();
         for (key_uid, (claim, held)) in &self.claims {
-            for target in held.values().flat_map(|claims| claims.keys()).collect::<BTreeSet<_>>() {
-                let holds = |table: &ClaimTable, member: &str| {
-                    table.get(member).is_some_and(|claims| claims.contains_key(target))
-                };
-                let others = holders.entry(target).or_default();
-                violations.extend(others.iter().filter_map(|(other, table)| {
-                    let member = held.keys().find(|member| holds(held, member) && holds(table, member))?;
-                    Some(Violation::new(
-                        keys::claims(key_uid),
-                        format!("rollout '{}' also holds {target} on cluster '{member}'", other.rollout),
-                    ))
+            let mut others = BTreeSet::new();
+            for target in held.groups().into_keys().flat_map(|claims| claims.keys()).collect::<BTreeSet<_>>() {
+                let uids = holders.entry(target).or_default();
+                others.extend(uids.iter().copied());
+                uids.push(key_uid);
+            }
+            for (other, table) in others.into_iter().filter_map(|uid| self.claims.get(uid)) {
+                let mut compared = BTreeSet::new();
+                violations.extend(held.iter().find_map(|(member, ours)| {
+                    let theirs = table.get(member).filter(|theirs| compared.insert((ours, *theirs)))?;
+                    let target = ours.keys().find(|target| theirs.contains_key(target))?;
+                    let message = format!("rollout '{}' also holds {target} on cluster '{member}'", other.rollout);
+                    Some(Violation::new(keys::claims(key_uid), message))
                 }));
-                others.push((claim, held));
             }
 
             let holder = self.headers.get(&claim.uid);

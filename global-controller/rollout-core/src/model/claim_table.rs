@@ -1,0 +1,168 @@
+//! Claims by member and object, at a cost of members plus objects instead of their product.
+//!
+//! Nearly all members of a rollout have the same claims. They share one [`MemberClaims`], and every operation works once
+//! for each distinct value.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Map, Millis, Target};
+
+/// A claim on one object in one member.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Claim {
+    /// The holder's `metadata.uid`.
+    pub uid: String,
+    /// The holder's `metadata.name`.
+    pub rollout: String,
+    /// The holder's `metadata.creationTimestamp`. Among rollouts that have not started, the oldest has priority.
+    #[serde(default)]
+    pub created_at: Millis,
+}
+
+/// The claims in one member. Cloning and comparing take constant time. The order is arbitrary but deterministic.
+#[derive(Clone, Debug)]
+pub struct MemberClaims {
+    claims: Arc<BTreeMap<Target, Claim>>,
+    hash: Arc<str>,
+}
+
+impl FromIterator<(Target, Claim)> for MemberClaims {
+    fn from_iter<I: IntoIterator<Item = (Target, Claim)>>(claims: I) -> Self {
+        let claims = BTreeMap::from_iter(claims);
+        // Serializing plain data cannot fail.
+        let hash = crds::short_sha256(&serde_json::to_string(&claims).unwrap_or_default());
+        Self { claims: Arc::new(claims), hash: hash.into() }
+    }
+}
+
+impl Deref for MemberClaims {
+    type Target = BTreeMap<Target, Claim>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.claims
+    }
+}
+
+impl PartialEq for MemberClaims {
+    fn eq(&self, other: &Self) -> bool {
+        self.hash == other.hash
+    }
+}
+
+impl Eq for MemberClaims {}
+
+impl PartialOrd for MemberClaims {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for MemberClaims {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.hash.cmp(&other.hash)
+    }
+}
+
+/// The claims by member and target. It is serialized as pairs of claims and their members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClaimTable(Map<MemberClaims>);
+
+impl ClaimTable {
+    /// Returns each distinct value with its members.
+    pub fn groups(&self) -> BTreeMap<&MemberClaims, Vec<&String>> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (member, claims) in self.iter() {
+            groups.entry(claims).or_default().push(member);
+        }
+        groups
+    }
+
+    /// Adds a claim on the `targets` in the `members`, except where they are already claimed.
+    pub fn claim(&mut self, members: &[impl AsRef<str>], targets: &[Target], claim: &Claim) {
+        self.update(members, |claims| {
+            for target in targets {
+                claims.entry(target.clone()).or_insert_with(|| claim.clone());
+            }
+        });
+    }
+
+    /// Removes the claims on the `targets` in the `members`.
+    pub fn release(&mut self, members: &[String], targets: &[Target]) {
+        self.update(members, |claims| {
+            for target in targets {
+                claims.remove(target);
+            }
+        });
+    }
+
+    /// Calls `change` once for each distinct value among the `members`.
+    fn update(&mut self, members: &[impl AsRef<str>], change: impl Fn(&mut BTreeMap<Target, Claim>)) {
+        let mut results = BTreeMap::<_, MemberClaims>::new();
+        for member in members.iter().map(AsRef::as_ref) {
+            let after = results.entry(self.get(member).cloned()).or_insert_with_key(|before| {
+                let mut claims = before.as_deref().cloned().unwrap_or_default();
+                change(&mut claims);
+                claims.into_iter().collect()
+            });
+            self.set(member, after);
+        }
+    }
+
+    fn set(&mut self, member: &str, claims: &MemberClaims) {
+        if claims.is_empty() {
+            self.0.remove(member);
+        } else {
+            self.0.insert(member.to_owned(), claims.clone());
+        }
+    }
+
+    /// Returns the members whose claims differ in `next`, with their new claims, which may be empty.
+    pub(crate) fn diff_to(&self, next: &Self) -> Self {
+        let none = std::cell::LazyCell::new(|| std::iter::empty().collect::<MemberClaims>());
+        let changes = next.changes_since(self);
+        changes.map(|(member, _, claims)| (member.clone(), claims.cloned().unwrap_or_else(|| none.clone()))).collect()
+    }
+
+    /// Applies the result of [`Self::diff_to`].
+    pub(crate) fn apply_diff(&mut self, diff: &Self) {
+        for (member, claims) in diff.iter() {
+            self.set(member, claims);
+        }
+    }
+}
+
+impl Deref for ClaimTable {
+    type Target = Map<MemberClaims>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl FromIterator<(String, MemberClaims)> for ClaimTable {
+    fn from_iter<I: IntoIterator<Item = (String, MemberClaims)>>(entries: I) -> Self {
+        Self(entries.into_iter().collect())
+    }
+}
+
+impl Serialize for ClaimTable {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.groups().into_iter().map(|(claims, members)| (&**claims, members)))
+    }
+}
+
+impl<'de> Deserialize<'de> for ClaimTable {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let groups = Vec::<(BTreeMap<Target, Claim>, Vec<String>)>::deserialize(deserializer)?;
+        let entries = groups.into_iter().flat_map(|(claims, members)| {
+            members.into_iter().zip(std::iter::repeat(claims.into_iter().collect::<MemberClaims>()))
+        });
+        Ok(entries.collect())
+    }
+}
