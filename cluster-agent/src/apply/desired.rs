@@ -4,7 +4,7 @@ pub(super) mod fields;
 pub(super) mod normalize;
 pub(super) mod order;
 
-use crds::{Hook, Intent, Manifest, ObjectRef, short_sha256};
+use crds::{Hook, Intent, Manifest, ObjectRef, Substitution, short_sha256};
 use serde_json::Value;
 
 use super::errors::Rejection;
@@ -182,11 +182,8 @@ pub fn desired_state(
     if assignment.effective_intent() != Intent::Rollback {
         let manifests = spec.manifests.as_ref();
         let mut objects = Vec::new();
-        if let Some(all) = manifests {
-            let mut substitution = crds::Substitution::new(&all.variables, crds::Substitution::MANIFESTS_LIMIT);
-            for manifest in assignment.manifests() {
-                objects.push(DesiredObject::from_manifest(&substitute(manifest, &mut substitution)?));
-            }
+        for manifest in substituted_manifests(assignment) {
+            objects.push(DesiredObject::from_manifest(&manifest?));
         }
         if let Some(fields) = manifests.and_then(|all| all.fields.as_ref()) {
             objects.push(fields::desired_patch(fields).map_err(Rejection::Invalid)?);
@@ -220,8 +217,16 @@ pub fn desired_state(
     }
 }
 
+/// Returns the manifests with the member's values, one at a time.
+pub(super) fn substituted_manifests(assignment: &Assignment) -> impl Iterator<Item = Result<Manifest, Rejection>> {
+    assignment.spec.manifests.iter().flat_map(move |all| {
+        let mut substitution = Substitution::new(&all.variables, Substitution::MANIFESTS_LIMIT);
+        assignment.manifests().map(move |manifest| substitute(manifest, &mut substitution))
+    })
+}
+
 /// Replaces the variables in a manifest. The object must stay the one that the policy check saw when it was read.
-fn substitute(mut manifest: Manifest, substitution: &mut crds::Substitution<'_>) -> Result<Manifest, Rejection> {
+fn substitute(mut manifest: Manifest, substitution: &mut Substitution<'_>) -> Result<Manifest, Rejection> {
     let object = manifest.object();
     substitution.apply(&mut manifest.0).map_err(|error| Rejection::Invalid(format!("{object}: {error}")))?;
     if manifest.object() != object {

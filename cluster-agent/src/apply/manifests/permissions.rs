@@ -4,6 +4,7 @@ use crds::Intent;
 use crds::permissions::{ManifestRules, RequiredPermissions};
 
 use crate::apply::Applier;
+use crate::apply::desired::substituted_manifests;
 use crate::apply::errors::{Error, Rejection};
 use crate::apply::snapshot::ManifestState;
 use crate::cluster::assignment::Assignment;
@@ -22,9 +23,7 @@ impl Applier {
             return Ok(None);
         }
         let mut required = RequiredPermissions::default();
-        for mut manifest in assignment.manifests() {
-            // Computing the desired state reports a substitution that fails.
-            let _ = assignment.spec.manifests.as_ref().map(|all| manifest.substitute(&all.variables));
+        for manifest in substituted_manifests(assignment).map_while(Result::ok) {
             // No value allows such an object, and its own rejection says so.
             if self.policy.check_object(&manifest.object()).is_some() {
                 return Ok(None);
