@@ -37,6 +37,8 @@ enum Check {
     Mirrors,
     Manifests,
     ArgoCd,
+    /// Like `Manifests`, with an artifact in the playground's registry.
+    Artifact,
     Agentless,
     Rbac,
     Secret,
@@ -46,10 +48,11 @@ enum Check {
 type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 13] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 14] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
+    ("artifact.yaml", Check::Artifact),
     ("depends-on.yaml", Check::DependsOn),
     ("drift.yaml", Check::Image),
     ("hooks.yaml", Check::Succeeds),
@@ -140,6 +143,9 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
         if !matches!(check, Check::Agentless | Check::Rbac) {
             manifest = adapt_rollouts(&manifest, &name, &image, pause_seconds);
         }
+        if let Check::Artifact = check {
+            manifest = publish_artifact(playground, &manifest).await;
+        }
         if let Check::Stages(environments, _) = check {
             set_environments(playground, *environments).await;
         }
@@ -175,6 +181,7 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
             Check::Succeeds => drop(wait_for_phase(playground, &name, Phase::Succeeded).await),
             Check::Manifests => check_manifests(playground, &name).await,
             Check::Mirrors => crate::variables::check_mirrors(playground, &name).await,
+            Check::Artifact => check_artifact(playground, &name).await,
             Check::ArgoCd => check_argo_cd(playground, &name).await,
             Check::Agentless => check_agentless(playground).await,
             Check::Rbac => check_rbac(playground).await,
@@ -270,6 +277,24 @@ async fn check_manifests(playground: &Playground, name: &str) {
     for member in playground.member_names() {
         let get = ["get", "configmap", "-n", "shop", "checkout-settings", "-o=jsonpath={.data.currency}"];
         assert_eq!(kubectl_on(playground, &member, &get).await, "EUR", "{member}");
+    }
+}
+
+/// Publishes an artifact, and returns the rollout with its URL and digest.
+async fn publish_artifact(playground: &Playground, rollout: &str) -> String {
+    let object =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": "published"}});
+    let artifact = playground.registry().push("shop/checkout", &[crds::Manifest(object)]).await.unwrap();
+    let mut rollout: Value = serde_json::from_str(rollout).unwrap();
+    rollout["spec"]["artifact"]["url"] = json!(artifact.url);
+    rollout["spec"]["artifact"]["digest"] = json!(artifact.digest);
+    rollout.to_string()
+}
+
+async fn check_artifact(playground: &Playground, name: &str) {
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+    for member in playground.member_names() {
+        kubectl_on(playground, &member, &["get", "configmap", "-n", "shop", "published"]).await;
     }
 }
 

@@ -14,6 +14,7 @@ mod agentless_scale;
 mod alert_gates;
 mod alerts;
 mod api_validation;
+mod artifacts;
 mod bad_image;
 mod certificates;
 mod changing_fleet;

@@ -46,9 +46,11 @@ pub static THREE: SharedFleet = SharedFleet::new("three", |dir| Options::new(dir
 /// Ten numbered members and three controllers.
 pub static TEN: SharedFleet = SharedFleet::new("ten", |dir| Options::new(dir, 10, 3));
 /// Two members and three controllers with fault injection. The second agent has no webhook.
-pub static REPLICATED: SharedFleet = SharedFleet::new("replicated", |dir| Options {
+pub static REPLICATED: SharedFleet = SharedFleet::new("replicated", |dir| {
+    Options {
     faults: true,
-    ..Options::new(dir, 2, 3).named(&[EAST, WEST]).without_webhook(&[WEST])
+    ..Options::new(dir, 2, 3).named(&[EAST, WEST]).without_webhook(&[WEST]).with_manifests("shop", json!([{"apiGroups": [""], "resources": ["configmaps"]}, {"apiGroups": ["apps"], "resources": ["deployments"]}]))
+}
 });
 /// Two numbered members and Prometheus.
 pub static TWO_WITH_PROMETHEUS: SharedFleet =
