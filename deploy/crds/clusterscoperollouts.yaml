@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+302213f3
+    rollout.example.com/release: 0.1.0+0da19125
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -389,7 +389,7 @@ spec:
                 description: |-
                   An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
                   clusterrollout render --push or with flux push artifact. The objects are treated like those in manifests. Only
-                  the hub reads the registry, and a rollback never does. A digest with different objects starts a new run. Mutually
+                  the hub reads the registry, and a rollback never does. Changing the digest starts a new run. Mutually
                   exclusive with workload and manifests. 1 to 1000 objects, at most 8 MiB as JSON and 4 MiB compressed.
                 nullable: true
                 properties:
@@ -590,8 +590,50 @@ spec:
                   hooks, are never applied. The Accepted condition lists them. Install and upgrade hooks run in weight order, once
                   per cluster and run. A rollback or a drift repair runs no hook and undoes none.
                 items:
+                  properties:
+                    apiVersion:
+                      description: The API group and version of the object.
+                      maxLength: 317
+                      type: string
+                    kind:
+                      description: The kind of the object.
+                      maxLength: 63
+                      type: string
+                    metadata:
+                      description: The metadata of the object.
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            maxLength: 262144
+                            type: string
+                          description: The annotations of the object.
+                          maxProperties: 4096
+                          type: object
+                        creationTimestamp:
+                          description: Must be omitted or null.
+                          maxLength: 64
+                          type: string
+                        labels:
+                          additionalProperties:
+                            maxLength: 262144
+                            type: string
+                          description: The labels of the object.
+                          maxProperties: 4096
+                          type: object
+                        name:
+                          description: The name of the object.
+                          maxLength: 253
+                          type: string
+                        namespace:
+                          description: The namespace of the object. Omit it for cluster-scoped kinds.
+                          maxLength: 63
+                          type: string
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                  required:
+                  - apiVersion
+                  - kind
                   type: object
-                  x-kubernetes-embedded-resource: true
                   x-kubernetes-preserve-unknown-fields: true
                 maxItems: 100
                 type: array
@@ -1541,6 +1583,21 @@ spec:
                 - message: exactly one of canary and stages is required
                   reason: FieldValueInvalid
                   rule: has(self.canary) != has(self.stages)
+              substitute:
+                additionalProperties:
+                  maxLength: 4096
+                  type: string
+                description: |-
+                  Variables with a value per cluster, by name, for example `MIRROR: "{{annotations.mirror}}"`. A value is text that
+                  can contain `{{cluster}}`, `{{labels.KEY}}` and `{{annotations.KEY}}`, which refer to the `MemberCluster`. It
+                  replaces `${NAME}` in images and in the strings of workload.set, manifests, artifact and overrides. Undeclared
+                  variables are left unchanged. Variables are not allowed in apiVersion, kind, metadata.name, metadata.namespace,
+                  map keys, paths or hook annotations. A cluster that lacks a value is not updated (reason PlaceholderUnresolved).
+                  Values are resolved when a cluster is assigned the revision, so later changes to the `MemberCluster` take effect
+                  in the next run. This field is part of the payload, so changing it starts a new run. Names consist of letters,
+                  digits and underscores. At most 32 entries and 4 KiB as JSON.
+                maxProperties: 32
+                type: object
               targetClusters:
                 description: |-
                   The names of the `MemberCluster` objects to update, in order, so the first ones are the canaries. Clusters

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+6866b587
+    rollout.example.com/release: 0.1.0+a7b5d5ea
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -250,8 +250,8 @@ spec:
                     type: boolean
                   hash:
                     description: |-
-                      The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and the overrides that
-                      apply to this cluster. For Rollback, the name of the snapshot in previous, which the agent stores.
+                      The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and this cluster's
+                      overrides and variables. For Rollback, the name of the snapshot in previous, which the agent stores.
                     maxLength: 64
                     type: string
                   healthCheckExprs:
@@ -303,8 +303,50 @@ spec:
                   objects:
                     description: The objects, with overrides applied. Empty for Rollback and Withdraw. At most 100.
                     items:
+                      properties:
+                        apiVersion:
+                          description: The API group and version of the object.
+                          maxLength: 317
+                          type: string
+                        kind:
+                          description: The kind of the object.
+                          maxLength: 63
+                          type: string
+                        metadata:
+                          description: The metadata of the object.
+                          properties:
+                            annotations:
+                              additionalProperties:
+                                maxLength: 262144
+                                type: string
+                              description: The annotations of the object.
+                              maxProperties: 4096
+                              type: object
+                            creationTimestamp:
+                              description: Must be omitted or null.
+                              maxLength: 64
+                              type: string
+                            labels:
+                              additionalProperties:
+                                maxLength: 262144
+                                type: string
+                              description: The labels of the object.
+                              maxProperties: 4096
+                              type: object
+                            name:
+                              description: The name of the object.
+                              maxLength: 253
+                              type: string
+                            namespace:
+                              description: The namespace of the object. Omit it for cluster-scoped kinds.
+                              maxLength: 63
+                              type: string
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                      required:
+                      - apiVersion
+                      - kind
                       type: object
-                      x-kubernetes-embedded-resource: true
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 100
                     type: array
@@ -327,6 +369,15 @@ spec:
                       Whether install and upgrade hooks are skipped, because the cluster returns to content that it has already run.
                       Defaults to false.
                     type: boolean
+                  variables:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: |-
+                      This cluster's values of the rollout's variables, by name. The agent replaces `${NAME}` in the strings of the
+                      objects. At most 32.
+                    maxProperties: 32
+                    type: object
                 required:
                 - hash
                 type: object
