@@ -1,6 +1,9 @@
-//! Rolls out, upgrades and rolls back five well-known add-ons, using their published manifests.
+//! Installs, upgrades and rolls back well-known Helm charts with the commands of the guide, and rolls out an artifact
+//! that the Flux CLI pushed.
 //!
-//! The manifests come from the add-ons' Go modules and are not stored in this repository. Run with `make test-others`.
+//! The charts come from their Go modules and are not stored in this repository. kwok simulates their pods, and
+//! `docs/guides/helm-and-kustomize.md` lists what that leaves untested. Run with `make test-others`. To print the peak
+//! memory of release binaries: `PROGRAMS=DIR cargo test --workspace --test addons -- kyverno --nocapture`.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]
 
@@ -8,277 +11,305 @@
 mod common;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use crds::Phase;
+use crds::{ClusterScopeRollout, Manifest, Phase};
 use e2e::harness::TestDir;
 use e2e::playground::{Options, Playground};
-use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
-use common::{apply, member_kubectl, start_fleet, stop_fleet, wait_for_run};
+use common::docs::Shell;
+use common::{CANARY, WEST, apply, kubectl_on, label_member, member_kubectl, rollout_of, start_fleet, stop_fleet};
 
-/// Number of add-ons installed concurrently. More would slow the members down on a small machine.
-const CONCURRENCY: usize = 2;
-const MEMBERS: [&str; 2] = ["prod-us-east", "prod-us-west"];
-/// Cluster-scoped kinds. Some manifests rely on `kubectl apply -n`, but a payload must set the namespace of all other
-/// kinds.
-const CLUSTER_SCOPED_KINDS: [&str; 6] = [
-    "Namespace",
-    "CustomResourceDefinition",
-    "ClusterRole",
-    "ClusterRoleBinding",
-    "MutatingWebhookConfiguration",
-    "ValidatingWebhookConfiguration",
-];
-/// Size limit of a rolled-out object, in bytes of JSON. Five larger ones would fill a payload.
-const MAX_OBJECT_BYTES: usize = 40_000;
-/// Progress deadline for revisions that are expected to succeed.
-const LONG_DEADLINE_SECONDS: u32 = 600;
-/// Progress deadline for the broken revision and for its rollback.
-const SHORT_DEADLINE_SECONDS: u32 = 60;
+const MEMBERS: [&str; 2] = [CANARY, WEST];
+/// Progress deadline of the broken revision and of its rollback.
+const SHORT_DEADLINE_SECONDS: u32 = 90;
+/// Timeout of one run. Debug binaries need minutes for the largest chart on a busy machine.
+const RUN_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// Makes the agent cluster-admin, because it can only grant the add-ons permissions that it holds itself.
-const CLUSTER_ADMIN_BINDING: &str = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, \
-     metadata: {name: agent-admin}, \
-     roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}, \
-     subjects: [{kind: ServiceAccount, namespace: rollout-system, name: cluster-agent}]}";
-
-const NODE_STORAGE_PATCH: &str =
-    r#"{"status": {"allocatable": {"ephemeral-storage": "100Gi"}, "capacity": {"ephemeral-storage": "100Gi"}}}"#;
-
-/// An add-on and the location of its manifests.
-struct AddOn {
+/// A chart, and what its installation must cover.
+#[derive(Default)]
+struct Chart {
+    /// The name of the rollout, the release and the namespace.
     name: &'static str,
     module: &'static str,
+    /// The module versions before and after the upgrade.
     versions: [&'static str; 2],
-    /// Path of the manifest file within the module.
-    file: &'static str,
-    namespace: &'static str,
+    /// The path of the chart within the module.
+    path: &'static str,
+    /// The argument of `--set` to which a workload's image tag is appended.
+    set_tag: &'static str,
+    /// Additional arguments of `render`.
+    arguments: &'static str,
+    /// Whether the rollout has inline manifests instead of an artifact.
+    is_inline: bool,
+    /// The minimum size of the new version as YAML.
+    min_bytes: usize,
+    /// The number of hook Jobs that run for the installation and for the upgrade.
+    hook_jobs: [usize; 2],
+    empty_secret: Option<&'static str>,
 }
-
-const ADD_ONS: [AddOn; 5] = [
-    AddOn {
-        name: "argo-rollouts",
-        module: "github.com/argoproj/argo-rollouts",
-        versions: ["v1.8.5", "v1.9.0"],
-        file: "manifests/install.yaml",
-        namespace: "argo-rollouts",
-    },
-    AddOn {
-        name: "contour",
-        module: "github.com/projectcontour/contour",
-        versions: ["v1.33.7", "v1.33.8"],
-        file: "examples/render/contour.yaml",
-        namespace: "projectcontour",
-    },
-    AddOn {
-        name: "gatekeeper",
-        module: "github.com/open-policy-agent/gatekeeper/v3",
-        versions: ["v3.17.0", "v3.23.1"],
-        file: "deploy/gatekeeper.yaml",
-        namespace: "gatekeeper-system",
-    },
-    AddOn {
-        name: "metallb",
-        module: "go.universe.tf/metallb",
-        versions: ["v0.15.2", "v0.16.2"],
-        file: "config/manifests/metallb-native.yaml",
-        namespace: "metallb-system",
-    },
-    AddOn {
-        name: "prometheus-operator",
-        module: "github.com/prometheus-operator/prometheus-operator",
-        versions: ["v0.92.1", "v0.93.0"],
-        file: "bundle.yaml",
-        namespace: "default",
-    },
-];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn well_known_add_ons_are_rolled_out_upgraded_and_rolled_back() {
-    let dir = TestDir::new("addons").unwrap();
-    let cluster_manifests = json!([
-        {"apiGroups": [""], "resources": ["namespaces", "configmaps", "services", "serviceaccounts"]},
-        {"apiGroups": ["apps"], "resources": ["deployments", "daemonsets"]},
-        {"apiGroups": ["batch"], "resources": ["jobs"]},
-        {"apiGroups": ["policy"], "resources": ["poddisruptionbudgets"]},
-        {"apiGroups": ["networking.k8s.io"], "resources": ["networkpolicies"]},
-        {"apiGroups": ["apiextensions.k8s.io"], "resources": ["customresourcedefinitions"]},
-        {"apiGroups": ["rbac.authorization.k8s.io"],
-         "resources": ["roles", "rolebindings", "clusterroles", "clusterrolebindings"]},
-        {"apiGroups": ["admissionregistration.k8s.io"],
-         "resources": ["mutatingwebhookconfigurations", "validatingwebhookconfigurations"]},
-    ]);
-    let options = Options::new(dir.path(), 2, 1).named(&MEMBERS);
-    let playground = start_fleet(Options { cluster_manifests, privileged_manifests: true, ..options }).await;
-    for member in MEMBERS {
-        let kubectl = member_kubectl(&playground, member);
-        kubectl.apply_server_side(CLUSTER_ADMIN_BINDING).await.unwrap();
-        // The admission policies allow only what the chart's values name.
-        let policies =
-            ["delete", "validatingadmissionpolicybindings", "--selector=app.kubernetes.io/name=cluster-agent"];
-        kubectl.ok(&policies).await.unwrap();
-        // Add-ons depend on node labels and resources that a kubelet normally reports.
-        kubectl.ok(&["label", "nodes", "--all", "kubernetes.io/os=linux"]).await.unwrap();
-        let patch = [
-            "patch",
-            "node",
-            "node-1",
-            "node-2",
-            "--subresource=status",
-            "--type=merge",
-            "--patch",
-            NODE_STORAGE_PATCH,
-        ];
-        kubectl.ok(&patch).await.unwrap();
-        for AddOn { namespace, .. } in ADD_ONS.iter().filter(|add_on| add_on.namespace != "default") {
-            kubectl.ok(&["create", "namespace", namespace]).await.unwrap();
-        }
-    }
-    let fleet: &Playground = &playground;
-    stream::iter(&ADD_ONS).for_each_concurrent(CONCURRENCY, |add_on| upgrade_and_roll_back(fleet, add_on)).await;
-    stop_fleet(playground).await;
-}
-
-async fn upgrade_and_roll_back(playground: &Playground, add_on: &AddOn) {
-    let [old, new] = add_on.versions;
-    let (old, new) = (manifests(playground, add_on, old).await, manifests(playground, add_on, new).await);
-    for (run, version) in [(1, &old), (2, &new)] {
-        apply_excluded(playground, version).await;
-        roll_out_until(playground, (add_on.name, run), (payload(version), LONG_DEADLINE_SECONDS), Phase::Succeeded)
-            .await;
-    }
-    let all = [payload(&new), payload(&old)].concat();
-    let before = live_objects(playground, &all).await;
-    for crd in payload(&new).iter().filter(|object| object["kind"] == "CustomResourceDefinition") {
-        for member in MEMBERS {
-            let name = name(crd, member);
-            assert!(
-                contains_fields(&before[&name]["spec"]["versions"], &crd["spec"]["versions"]),
-                "{name} is missing fields"
-            );
-        }
-    }
-    roll_out_until(
-        playground,
-        (add_on.name, 3),
-        (with_broken_image(payload(&old)), SHORT_DEADLINE_SECONDS),
-        Phase::RolledBack,
-    )
+async fn kyverno() {
+    check_chart(Chart {
+        name: "kyverno",
+        module: "github.com/kyverno/kyverno",
+        versions: ["v1.13.4", "v1.14.1"],
+        path: "charts/kyverno",
+        set_tag: "admissionController.container.image.tag=",
+        min_bytes: 2 * 1024 * 1024,
+        hook_jobs: [0, 2],
+        ..Chart::default()
+    })
     .await;
-    let after = live_objects(playground, &all).await;
-    for (object, previous) in &before {
-        assert_eq!(after.get(object), Some(previous), "{object} was not restored");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gatekeeper() {
+    check_chart(Chart {
+        name: "gatekeeper",
+        module: "github.com/open-policy-agent/gatekeeper/v3",
+        versions: ["v3.19.1", "v3.23.1"],
+        path: "charts/gatekeeper",
+        set_tag: "image.release=",
+        // Without the quota controller, a quota rejects all pods. The hook keeps a working image in the broken revision.
+        arguments: "--set resourceQuota=false,preInstall.crdRepository.image.repository=openpolicyagent/gatekeeper-crds",
+        hook_jobs: [2, 1],
+        empty_secret: Some("gatekeeper-webhook-server-cert"),
+        ..Chart::default()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ingress_nginx() {
+    check_chart(Chart {
+        name: "ingress-nginx",
+        module: "k8s.io/ingress-nginx",
+        // The module has no tagged versions, so only the image changes.
+        versions: ["v0.0.0-20240708192948-52c50467d67d"; 2],
+        path: "charts/ingress-nginx",
+        // The chart accepts only semantic versions as the tag, and kwok reads the digest like one.
+        set_tag: "controller.image.digest=sha256:",
+        // The members have no load balancers.
+        arguments: "--set controller.service.type=NodePort",
+        is_inline: true,
+        hook_jobs: [2, 2],
+        ..Chart::default()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn external_dns() {
+    check_chart(Chart {
+        name: "external-dns",
+        module: "sigs.k8s.io/external-dns",
+        versions: ["v0.17.0", "v0.18.0"],
+        path: "charts/external-dns",
+        set_tag: "image.tag=",
+        ..Chart::default()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sealed_secrets() {
+    check_chart(Chart {
+        name: "sealed-secrets",
+        module: "github.com/bitnami-labs/sealed-secrets",
+        versions: ["v0.29.0", "v0.30.0"],
+        path: "helm/sealed-secrets",
+        set_tag: "image.tag=",
+        ..Chart::default()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_feature_discovery() {
+    check_chart(Chart {
+        name: "node-feature-discovery",
+        module: "sigs.k8s.io/node-feature-discovery",
+        versions: ["v0.16.6", "v0.17.3"],
+        path: "deployment/helm/node-feature-discovery",
+        set_tag: "image.tag=",
+        arguments: "--create-namespace",
+        ..Chart::default()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn artifact_from_flux_cli_is_rolled_out() {
+    let (dir, work) = (TestDir::new("flux-cli").unwrap(), TestDir::new("flux-cli-files").unwrap());
+    let flux = e2e::assets::conda_package("flux=2.8.8", work.path()).await.unwrap();
+    let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
+    let fleet = start_fleet(Options::new(dir.path(), 1, 1).named(&[CANARY]).with_manifests("shop", rules)).await;
+    let url = format!("{}/settings", fleet.registry().url());
+    let push = format!(
+        "mkdir -p deploy/base
+         echo 'Not a manifest' > deploy/README.md
+         echo '{{apiVersion: v1, kind: ConfigMap, metadata: {{namespace: shop, name: pushed}}}}' > deploy/base/a.yaml
+         flux push artifact {url}:v1 --path deploy --source local --revision v1 --output json"
+    );
+    let pushed: Value = serde_json::from_str(&Shell::new(work.path(), &[&flux]).run(&push).await).unwrap();
+    let payload = format!("artifact: {}", json!({"url": url, "digest": pushed["digest"], "namespaces": ["shop"]}));
+    let targets = format!("targetClusters: [{CANARY}]");
+    apply(&fleet, &rollout_of("pushed", &targets, &payload, "{canary: {steps: [{setWeight: 100}]}}")).await;
+    common::wait_for_phase(&fleet, "pushed", Phase::Succeeded).await;
+    kubectl_on(&fleet, CANARY, &["get", "-n", "shop", "configmap/pushed"]).await;
+    stop_fleet(fleet).await;
+}
+
+/// Each chart has its own fleet, so that its permissions and its peak memory do not depend on the other charts.
+async fn check_chart(chart: Chart) {
+    let (dir, work) = (TestDir::new(chart.name).unwrap(), TestDir::new("chart-files").unwrap());
+    // With Prometheus, the default gate would hold a rollout that measures anything.
+    let fleet = start_fleet(Options::new(dir.path(), 2, 1).named(&MEMBERS).with_prometheus()).await;
+    label_member(&fleet, CANARY, "env=staging").await;
+    let shell = Shell::with_tools(work.path()).await;
+    render_revisions(&fleet, &shell, &chart).await;
+    grant_permissions(&fleet, &shell).await;
+    let read = |name| std::fs::read_to_string(work.path().join(name)).unwrap();
+    let [old, broken, new] = ["old.yaml", "broken.yaml", "new.yaml"].map(read);
+
+    roll_out(&fleet, chart.name, &old, 1, Phase::Succeeded).await;
+    if let Some(secret) = chart.empty_secret {
+        // Stands in for the add-on's controller.
+        kubectl_on(&fleet, CANARY, &["patch", "-n", chart.name, "secret", secret, r#"-p={"data":{"a":"Yg=="}}"#]).await;
     }
-    assert!(after.keys().eq(before.keys()), "found objects {:?}, expected {:?}", after.keys(), before.keys());
-    roll_out_until(playground, (add_on.name, 4), (payload(&old), LONG_DEADLINE_SECONDS), Phase::Succeeded).await;
-}
+    let objects = payload_objects(&old).await;
+    let installed = assert_applied(&fleet, &objects).await;
+    wait_for_completed_jobs(&fleet, chart.name, chart.hook_jobs[0]).await;
 
-/// Reads all objects of an add-on from its Go module, downloading it if needed.
-async fn manifests(playground: &Playground, add_on: &AddOn, version: &str) -> Vec<Value> {
-    let module = format!("{}@{version}", add_on.module);
-    let file = e2e::assets::go_module(&module).await.unwrap().join(add_on.file);
-    // Parse with kubectl, whose YAML handling differs, for example for octal numbers.
-    let file = file.display().to_string();
-    let read = ["patch", "--local", "--type=merge", "--patch={}", "--output=json", "--filename", &file];
-    let text = playground.kubectl().ok(&read).await.unwrap();
-    let mut objects: Vec<Value> =
-        serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<_, _>>().unwrap();
-    // The quota controller does not run here, so a `ResourceQuota` would reject all pods.
-    objects.retain(|object| object["kind"] != "ResourceQuota");
-    objects.into_iter().map(|object| adapt_manifest(object, add_on.namespace)).collect()
-}
-
-/// Sets an object's default namespace and disables its webhooks. No pod serves them here, and Gatekeeper's would reject
-/// every namespace.
-fn adapt_manifest(mut object: Value, namespace: &str) -> Value {
-    if !CLUSTER_SCOPED_KINDS.iter().any(|kind| object["kind"] == *kind) {
-        let metadata = object["metadata"].as_object_mut().unwrap();
-        metadata.entry("namespace").or_insert_with(|| namespace.into());
-    }
-    for webhook in object.get_mut("webhooks").and_then(Value::as_array_mut).into_iter().flatten() {
-        webhook["objectSelector"] = json!({"matchLabels": {"webhook": "disabled"}});
-    }
-    object
-}
-
-/// Returns true if an object cannot be rolled out or would use up most of a payload.
-fn is_excluded(object: &Value) -> bool {
-    object["kind"] == "Secret" || object.to_string().len() > MAX_OBJECT_BYTES
-}
-
-fn payload(objects: &[Value]) -> Vec<Value> {
-    objects.iter().filter(|object| !is_excluded(object)).cloned().collect()
-}
-
-/// Applies the excluded objects to the members directly.
-async fn apply_excluded(playground: &Playground, objects: &[Value]) {
-    let excluded_objects: Vec<&Value> = objects.iter().filter(|object| is_excluded(object)).collect();
-    if excluded_objects.is_empty() {
-        return;
+    roll_out(&fleet, chart.name, &broken, 2, Phase::RolledBack).await;
+    for (name, restored) in assert_applied(&fleet, &objects).await {
+        assert!(restored == installed[&name], "{name} was not restored:\n{restored}\n{}", installed[&name]);
     }
     for member in MEMBERS {
-        member_kubectl(playground, member).apply_server_side(&to_list_json(&excluded_objects)).await.unwrap();
+        let images = kubectl_on(&fleet, member, &["get", "-n", chart.name, "rs", "-o=jsonpath={..image}"]).await;
+        assert_eq!(images.contains("never-ready"), member == CANARY, "{member} has run {images}");
+    }
+
+    roll_out(&fleet, chart.name, &new, 3, Phase::Succeeded).await;
+    let objects = payload_objects(&new).await;
+    assert_applied(&fleet, &objects).await;
+    wait_for_completed_jobs(&fleet, chart.name, chart.hook_jobs.iter().sum()).await;
+    if let Some(secret) = chart.empty_secret {
+        let get = ["get", "-n", chart.name, "secret", secret, "-o=jsonpath={.data.a}"];
+        assert_eq!(kubectl_on(&fleet, CANARY, &get).await, "Yg==");
+    }
+
+    let (bytes, json_bytes) = (crds::yaml::to_string(&objects).unwrap().len(), json!(objects).to_string().len());
+    eprintln!("{}: {} objects, {bytes} bytes as YAML, {json_bytes} as JSON", chart.name, objects.len());
+    print_peak_memory(&fleet, chart.name);
+    assert!(bytes >= chart.min_bytes);
+    stop_fleet(fleet).await;
+}
+
+/// Writes `old.yaml`, `new.yaml`, and `broken.yaml`, which is the new version with an image that never becomes ready.
+async fn render_revisions(playground: &Playground, shell: &Shell, chart: &Chart) {
+    let Chart { name, module, versions: [old, new], path, set_tag, arguments, .. } = chart;
+    let push = (!chart.is_inline).then(|| format!("--push {}/{name} --plain-http", playground.registry().url()));
+    let render = format!("kubectl clusterrollout render {name} -n {name} {arguments} {}", push.unwrap_or_default());
+    let download = async |version| e2e::assets::go_module(&format!("{module}@{version}")).await.unwrap().join(path);
+    let shell = shell.with_env("OLD", download(old).await).with_env("NEW", download(new).await);
+    for commands in [
+        format!(r#"{render} --chart "$OLD" --stages env=staging,prod > old.yaml"#),
+        format!(r#"cp old.yaml new.yaml; {render} --chart "$NEW" --set {set_tag}v9.0.0 --update new.yaml"#),
+        format!(
+            r"sed '/^  rolloutStrategy:/a\    progressDeadlineSeconds: {SHORT_DEADLINE_SECONDS}' old.yaml > broken.yaml"
+        ),
+        format!(r#"{render} --chart "$NEW" --set {set_tag}never-ready --update broken.yaml"#),
+    ] {
+        shell.run(&commands).await;
     }
 }
 
-fn to_list_json<T: serde::Serialize>(objects: &[T]) -> String {
-    json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string()
+/// Upgrades the member chart with the output of `permissions`. It covers both versions, so that one agent process handles
+/// all runs.
+async fn grant_permissions(playground: &Playground, shell: &Shell) {
+    shell.run("kubectl clusterrollout permissions -f old.yaml -f new.yaml --plain-http > values.yaml").await;
+    let shell = shell.with_env("CHART", e2e::repository().join("deploy/charts/rollout-member"));
+    let upgrade = r#"helm template rollout-member "$CHART" -n rollout-system -f values.yaml --set log.format=text \
+          --set 'nodeSelector.kubernetes\.io/hostname=node-1' | kubectl apply --server-side --validate=false -f -
+        kubectl rollout status -n rollout-system daemonset/cluster-agent"#;
+    for member in MEMBERS {
+        shell.with_env("KUBECONFIG", playground.member(member).unwrap().kubeconfig()).run(upgrade).await;
+    }
 }
 
-/// Returns the objects with a never-ready image in the first Deployment.
-fn with_broken_image(mut objects: Vec<Value>) -> Vec<Value> {
-    let workload = objects.iter_mut().find(|object| object["kind"] == "Deployment").unwrap();
-    workload["spec"]["template"]["spec"]["containers"][0]["image"] = "registry.example.com/add-on:never-ready".into();
+async fn roll_out(playground: &Playground, name: &str, rollout: &str, run: i64, expected: Phase) {
+    apply(playground, rollout).await;
+    let description = format!("run {run} of {name} to finish");
+    let finished = e2e::poll::wait_for(&description, RUN_TIMEOUT, || async {
+        let status = common::status(playground, name).await?;
+        Ok(if status.run == run && status.finished_at.is_some() { Ok(status) } else { Err(json!(status).to_string()) })
+    });
+    let status = finished.await.unwrap();
+    assert_eq!(status.phase, Some(expected), "{}", json!(status));
+}
+
+/// Returns the objects of a rollout, without its hooks.
+async fn payload_objects(rollout: &str) -> Vec<Manifest> {
+    let mut spec = crds::yaml::from_str::<ClusterScopeRollout>(rollout).unwrap().spec;
+    if let Some(artifact) = spec.artifact {
+        let registry = oci_artifact::Registry { plain_http: true, ..Default::default() };
+        let layer = registry.pull(&artifact.url, &artifact.digest).await.unwrap();
+        spec.manifests = oci_artifact::unpack(&layer).unwrap().manifests().map(Result::unwrap).collect();
+    }
+    spec.manifests.into_iter().filter(|manifest| manifest.hook().is_none()).collect()
+}
+
+/// Asserts that every member has the objects. Returns the live objects without their status and volatile metadata.
+async fn assert_applied(playground: &Playground, manifests: &[Manifest]) -> BTreeMap<String, Value> {
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": manifests}).to_string();
+    let mut objects = BTreeMap::new();
+    for member in MEMBERS {
+        let found = member_kubectl(playground, member).ok_with_input(&["get", "-f", "-", "-o=json"], &list).await;
+        let mut found: Value = serde_json::from_str(&found.unwrap()).unwrap();
+        for (index, manifest) in manifests.iter().enumerate() {
+            let (name, mut live) = (format!("{} on {member}", manifest.object()), found["items"][index].take());
+            live["status"] = manifest.0["status"].clone();
+            assert_contains_fields(&live, &manifest.0, &format!("{name}: "));
+            live["metadata"] = json!({"uid": live["metadata"]["uid"], "labels": live["metadata"]["labels"]});
+            objects.insert(name, live);
+        }
+    }
     objects
 }
 
-async fn roll_out_until(playground: &Playground, (name, run): (&str, i64), revision: (Vec<Value>, u32), phase: Phase) {
-    let (objects, deadline_seconds) = revision;
-    let rollout = json!({
-        "apiVersion": "rollout.example.com/v1alpha1",
-        "kind": "ClusterScopeRollout",
-        "metadata": {"name": name},
-        "spec": {
-            "targetClusters": MEMBERS,
-            "manifests": objects,
-            // These members have no load balancers.
-            "healthCheckExprs": [{"apiVersion": "v1", "kind": "Service", "current": "true"}],
-            "rolloutStrategy": {
-                "progressDeadlineSeconds": deadline_seconds,
-                "canary": {"steps": [{"setWeight": 50, "pause": 1}], "soakSeconds": 1},
-            },
-        },
-    });
-    apply(playground, &rollout.to_string()).await;
-    wait_for_run(playground, name, run, phase).await;
-}
-
-/// Returns the live objects on each member, without metadata and status. Missing objects are omitted.
-async fn live_objects(playground: &Playground, objects: &[Value]) -> BTreeMap<String, Value> {
-    let mut all = BTreeMap::new();
-    for member in MEMBERS {
-        let get = ["get", "-f", "-", "-o", "json", "--ignore-not-found"];
-        let found = member_kubectl(playground, member).ok_with_input(&get, &to_list_json(objects)).await.unwrap();
-        let found: Value = serde_json::from_str(&found).unwrap();
-        for object in found["items"].as_array().unwrap() {
-            let mut fields = object.as_object().unwrap().clone();
-            fields.retain(|field, _| !["metadata", "status"].contains(&field.as_str()));
-            all.insert(name(object, member), Value::Object(fields));
-        }
-    }
-    all
-}
-
-fn name(object: &Value, member: &str) -> String {
-    format!("{} {} on {member}", object["kind"], object["metadata"]["name"])
-}
-
-/// Returns true if the live object contains every field of the manifest.
-fn contains_fields(live: &Value, manifest: &Value) -> bool {
+fn assert_contains_fields(live: &Value, manifest: &Value, path: &str) {
     match manifest {
-        Value::Object(fields) => fields.iter().all(|(name, value)| contains_fields(&live[name], value)),
-        Value::Array(items) => items.iter().enumerate().all(|(index, value)| contains_fields(&live[index], value)),
-        value => live == value,
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                assert_contains_fields(&live[name], value, &format!("{path}.{name}"));
+            }
+        }
+        Value::Array(items) => {
+            for (index, value) in items.iter().enumerate() {
+                assert_contains_fields(&live[index], value, &format!("{path}[{index}]"));
+            }
+        }
+        // The API server omits or defaults zero values, and normalizes quantities.
+        value if value.is_null() || value == false || value == 0 || value == "" || path.ends_with(".cpu") => {}
+        value => assert_eq!(live, value, "{path}"),
+    }
+}
+
+/// Counts the completed Jobs on the member that never gets the broken revision. Only Events remain of most hooks.
+async fn wait_for_completed_jobs(playground: &Playground, namespace: &str, count: usize) {
+    let get = ["get", "events", "-n", namespace, "--field-selector=reason=Completed", "-o=jsonpath={.items[*].reason}"];
+    common::wait_for_output(&member_kubectl(playground, WEST), &get, &vec!["Completed"; count].join(" ")).await;
+}
+
+fn print_peak_memory(playground: &Playground, chart: &str) {
+    for part in playground.part_names().iter().filter(|part| playground.slot(part).is_ok()) {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", playground.pid(part).unwrap().unwrap())).unwrap();
+        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim();
+        eprintln!("{chart}: peak RSS of {part}: {} (file-backed now: {})", field("VmHWM:"), field("RssFile:"));
     }
 }

@@ -813,7 +813,8 @@ mod tests {
         for expected in ["accept-hub 1 --reason REASON", "history 1"] {
             assert!(suggested.iter().any(|command| command == expected), "no \"{expected}\" in {suggested:?}");
         }
-        for command in suggested {
+        // Messages may just name `render`, whose arguments depend on the user's files.
+        for command in suggested.iter().filter(|command| *command != "render") {
             let result = parse(&format!("kubectl-clusterrollout {command}"));
             assert!(result.is_ok(), "suggested command \"{command}\" does not parse: {}", result.unwrap_err());
         }

@@ -1,11 +1,18 @@
 //! Tests `render` with the real Helm and kubectl. Only the test of the guide has a hub.
 
+use std::path::Path;
+
+use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
+use e2e::progress::Progress;
+use e2e::registry::Registry;
 use e2e::repository;
 use serde_json::{Value, json};
 
 use crate::common::docs::{Shell, shell_blocks};
-use crate::common::{EAST, WEST, assert_contains_all, delete_and_withdraw, kubectl_on, label_member, shared};
+use crate::common::{
+    EAST, WEST, assert_contains_all, delete_and_withdraw, eventually, kubectl_on, label_member, shared,
+};
 
 const RENDER_CHART: &str = "kubectl-clusterrollout render web --chart chart -n shop -l env=prod";
 /// Prints the objects on stdin as kubectl understands them.
@@ -125,4 +132,50 @@ async fn kubectl_reads_the_output_like_the_input() {
     let expected: Value = serde_json::from_str(&shell.run(&format!("{TO_JSON} < object.yaml")).await).unwrap();
     let spec = render_spec(&shell, "kubectl-clusterrollout render web --path object.yaml -l env").await;
     assert_eq!(spec["manifests"][0], expected);
+}
+
+/// Starts a registry that requires the user `ci` with the password `secret`.
+async fn start_private_registry(dir: &Path) -> Registry {
+    e2e::install_crypto_provider();
+    let assets = Assets::ensure(&[Tool::DockerRegistry], &Progress::stderr()).await.unwrap();
+    let registry = Registry::prepare(&assets, dir, dir).unwrap();
+    let (file, users) = (dir.join("config.yml"), dir.join("htpasswd"));
+    std::fs::write(&users, "ci:$2b$04$4F0oXDxiA7W1iG2KtrC5u.Jfej4.XOlBcPdamD3gEsMi0DCETsb.u").unwrap();
+    let mut config: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    config["auth"] = json!({"htpasswd": {"realm": "test", "path": users}});
+    std::fs::write(file, config.to_string()).unwrap();
+    registry.part().launch().await.unwrap();
+    let url = registry.url().replace("oci:", "http:");
+    eventually("the registry to listen", || async { Ok(Ok(reqwest::get(&url).await?)) }).await;
+    registry
+}
+
+#[tokio::test]
+async fn large_chart_is_pushed_with_docker_credentials() {
+    let large = config_map("large") + r#"data: {text: {{ repeat 200000 "x" }} }"#;
+    let hook = config_map("cleanup") + "  namespace: other\n  annotations: {helm.sh/hook: pre-delete}";
+    let files = [
+        ("chart/templates/large.yaml", large.as_str()),
+        ("chart/templates/hook.yaml", &hook),
+        ("bin/docker-credential-ci", "#!/bin/sh\ngrep -qx $HOST && echo '{\"Username\":\"ci\",\"Secret\":\"secret\"}'"),
+        ("bin/docker-credential-empty", "#!/bin/sh\necho credentials not found in native keychain; exit 1"),
+    ];
+    let (dir, shell) = shell_with_files(&files).await;
+    let registry = start_private_registry(dir.path()).await;
+    let host = registry.url().replace("oci://", "");
+    let shell = shell.with_env("DOCKER_CONFIG", dir.path()).with_env("HOST", &host);
+    let push = format!("PATH=$PWD/bin:$PATH {RENDER_CHART} --create-namespace --push oci://$HOST/web:v1 --plain-http");
+    assert_contains_all(&shell.run(&format!("! {RENDER_CHART}")).await, &["too large", "--push"]);
+    assert_contains_all(&shell.run(&format!("chmod +x bin/*; ! {push}")).await, &["failed to push"]);
+    let mut first_digest = None;
+    for config in [
+        json!({"credsStore": "empty", "auths": {&host: {"auth": "Y2k6c2VjcmV0"}}}),
+        json!({"credsStore": "empty", "credHelpers": {&host: "ci"}}),
+        json!({"credsStore": "ci", "auths": {&host: {}}}),
+    ] {
+        std::fs::write(dir.path().join("config.json"), config.to_string()).unwrap();
+        let artifact = render_spec(&shell, &push).await["artifact"].take();
+        let (url, digest) = (format!("oci://{host}/web"), first_digest.get_or_insert(artifact["digest"].clone()));
+        assert_eq!(artifact, json!({"url": url, "digest": digest, "namespaces": ["shop"], "kinds": ["namespace"]}));
+    }
 }

@@ -32,7 +32,7 @@ pub enum Error {
     #[error("registry request failed: {0}")]
     Request(String),
     /// The artifact is something else than manifests.
-    #[error("the artifact is {0}; publish manifests with kubectl clusterrollout render --push or flux push artifact")]
+    #[error("the artifact is {0}; publish manifests with flux push artifact or kubectl clusterrollout render")]
     NotManifests(&'static str),
     /// The artifact is the input of Helm or Kustomize.
     #[error("{0}; render it first with kubectl clusterrollout render")]
