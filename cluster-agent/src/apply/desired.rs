@@ -9,11 +9,13 @@ use serde_json::Value;
 
 use super::errors::Rejection;
 use super::field_set::{FieldSet, entry_string, managed_entries};
-use super::snapshot::{InventoryEntry, ManifestState, Snapshot, uid};
+use super::snapshot::{InventoryEntry, ManifestState, Snapshot};
 use crate::apply::state_machine::NO_PREVIOUS_STATE;
 use crate::cluster::assignment::Assignment;
 use crate::cluster::objects;
 use crate::cluster::scale::ReplicasPath;
+use crate::common::packed::Packed;
+use crate::health::live_objects::{Comparison, LiveObject};
 
 /// Message for an assignment that has no manifests.
 const MANIFESTS_LOST: &str = "the hub has lost the manifests of this revision, and this cluster never received them; update the rollout with different manifests, or undo it";
@@ -63,14 +65,16 @@ pub struct DesiredObject {
     /// The reference to the object.
     pub object: ObjectRef,
     /// The manifest to apply.
-    pub manifest: Value,
+    pub manifest: Packed,
+    /// The kinds that the manifest declares in a `names` field, as CRDs and CRD templates do.
+    pub declared_kinds: Vec<String>,
     /// Hash of the manifest.
     pub manifest_hash: String,
     /// The path of the replica count.
     pub replicas: ReplicasPath,
     /// The fields to set and their values: the previous values in a rollback, or the rollout's field patch. If `None`,
     /// the whole manifest is applied.
-    pub fields: Option<(FieldSet, Value)>,
+    pub fields: Option<(Packed<FieldSet>, Packed)>,
     /// True if the rollout patches fields of an object that must already exist.
     pub is_field_patch: bool,
     /// The replica count with which to recreate a deleted object, if `fields` does not include it.
@@ -83,8 +87,10 @@ impl DesiredObject {
     pub(crate) fn from_manifest(manifest: &Manifest) -> Self {
         let (object, manifest) = (manifest.object(), normalize::normalize_manifest(&manifest.0));
         let replicas = ReplicasPath::default();
-        let manifest_hash = hash(&manifest);
+        let (declared_kinds, manifest) = (declared_kinds(&manifest), Packed::new(manifest));
+        let manifest_hash = short_sha256(&manifest.json());
         Self {
+            declared_kinds,
             object,
             manifest_hash,
             manifest,
@@ -97,11 +103,13 @@ impl DesiredObject {
     }
 
     /// Creates a desired object that sets only the fields in `set` to `values`.
-    pub(crate) fn from_fields(object: &ObjectRef, set: FieldSet, values: Value) -> Self {
-        let manifest = objects::manifest(object, &values);
+    pub(crate) fn from_fields(object: &ObjectRef, set: Packed<FieldSet>, values: Packed) -> Self {
+        let manifest = objects::manifest(object, &values.unpack());
+        let (declared_kinds, manifest) = (declared_kinds(&manifest), Packed::new(manifest));
         Self {
             object: object.clone(),
-            manifest_hash: hash(&manifest),
+            declared_kinds,
+            manifest_hash: short_sha256(&manifest.json()),
             manifest,
             replicas: ReplicasPath::default(),
             fields: Some((set, values)),
@@ -111,14 +119,24 @@ impl DesiredObject {
         }
     }
 
+    /// Unpacks the fields to set and their values.
+    pub(crate) fn unpack_fields(&self) -> Option<(FieldSet, Value)> {
+        self.fields.as_ref().map(|(set, values)| (set.unpack(), values.unpack()))
+    }
+
+    /// Returns `live` with the fields set, or `None` if the whole manifest is applied.
+    pub(crate) fn patch(&self, live: &Value) -> Option<Value> {
+        self.unpack_fields().map(|(set, values)| set.restore_fields(live, &values))
+    }
+
     /// Returns the live replica count if it must be preserved because the manifest omits it.
     ///
     /// A zero that the rollout itself set is not preserved, because no autoscaler would ever change it.
     pub(crate) fn preserved_replicas<'a>(&self, live: &'a Value, manager: &str) -> Option<&'a Value> {
-        let is_in_manifest = self.replicas.find(&self.manifest).is_some();
+        let is_in_manifest = || self.replicas.find(&self.manifest.unpack()).is_some();
         let is_set_by_rollout =
             || self.replicas.find(&FieldSet::applied_by(manager, live).unwrap_or_default().project(live)).is_some();
-        let count = self.replicas.find(live).filter(|_| self.fields.is_none() && !is_in_manifest)?;
+        let count = self.replicas.find(live).filter(|_| self.fields.is_none() && !is_in_manifest())?;
         (*count != 0 || !is_set_by_rollout()).then_some(count)
     }
 
@@ -130,31 +148,46 @@ impl DesiredObject {
             entry_string(entry, "subresource") == "scale" && !entry_string(entry, "manager").starts_with("kubectl")
         };
         if managed_entries(live).any(is_autoscaler) {
-            self.replicas.remove(&mut self.manifest);
+            self.manifest.edit(|manifest| self.replicas.remove(manifest));
         }
     }
 
     /// Returns true if the live object is in sync, judged by the last applied manifest and the values that the API
     /// server stored for it.
-    pub fn is_in_sync(&self, entry: Option<&InventoryEntry>, live: Option<&Value>, manager: &str) -> bool {
+    pub fn is_in_sync(&self, entry: Option<&InventoryEntry>, live: Option<&LiveObject>, manager: &str) -> bool {
         let Some(live) = live else { return false };
-        let fields_match = self.fields.as_ref().is_some_and(|(set, fields)| set.project(live) == *fields);
+        let fields_match = self.fields.is_some() && self.compare(live, manager).fields_match;
         let matches_last_apply = |entry: &InventoryEntry| {
-            entry.uid.as_deref() == Some(uid(live).as_str())
+            entry.uid.as_deref() == Some(live.uid.as_str())
                 && entry.manifest_hash.as_ref() == Some(&self.manifest_hash)
-                && entry.fields_hash == Some(self.fields_hash(live, manager))
+                && entry.fields_hash == Some(self.compare(live, manager).fields_hash)
         };
         self.object.is_secret() || fields_match || entry.is_some_and(matches_last_apply)
+    }
+
+    /// Compares the live object with this state, or returns the result that the object has cached.
+    pub(crate) fn compare(&self, live: &LiveObject, manager: &str) -> Comparison {
+        let compute = || {
+            let live = live.value.unpack();
+            let fields_match = self.unpack_fields().is_some_and(|(set, values)| set.project(&live) == values);
+            Comparison {
+                manifest_hash: self.manifest_hash.clone(),
+                fields_hash: self.fields_hash(&live, manager),
+                fields_match,
+            }
+        };
+        let cached = live.comparison.get_or_init(compute);
+        if cached.manifest_hash == self.manifest_hash { cached.clone() } else { compute() }
     }
 
     /// Hashes the live values of the fields that the rollout set or restored, for drift detection.
     pub(crate) fn fields_hash(&self, live: &Value, manager: &str) -> String {
         let Some((set, _)) = &self.fields else { return owned_fields_hash(live, manager) };
+        let mut set = set.unpack();
         if self.is_field_patch {
             return hash(&set.project(live));
         }
         // Exclude the replica count and the `DaemonSet` template generation, which other controllers change.
-        let mut set = set.clone();
         set.remove(&self.replicas.names());
         set.remove(&["metadata", "annotations", "deprecated.daemonset.template.generation"]);
         hash(&set.project(live))
@@ -164,6 +197,27 @@ impl DesiredObject {
 /// Hashes the live values of the fields that this field manager owns.
 pub fn owned_fields_hash(live: &Value, manager: &str) -> String {
     hash(&FieldSet::applied_by(manager, live).unwrap_or_default().project(live))
+}
+
+fn declared_kinds(manifest: &Value) -> Vec<String> {
+    let (mut kinds, mut pending) = (Vec::new(), vec![manifest]);
+    while let Some(value) = pending.pop() {
+        match value {
+            Value::Array(elements) => pending.extend(elements),
+            Value::Object(fields) => {
+                for (name, child) in fields {
+                    if let Some(kind) = child["kind"].as_str()
+                        && name.to_lowercase().ends_with("names")
+                    {
+                        kinds.push(kind.to_owned());
+                    }
+                    pending.push(child);
+                }
+            }
+            _ => {}
+        }
+    }
+    kinds
 }
 
 /// Hashes a JSON value.
@@ -261,7 +315,7 @@ fn build_desired_state(
         state.inventory.iter().map(|entry| &entry.object).filter(is_undesired).filter(may_prune).cloned().collect();
     let mut desired = DesiredObjects { hash, objects: Vec::new(), hooks: Vec::new(), to_prune, is_rollback };
     for target in objects {
-        match Hook::parse(&target.manifest).filter(|_| !is_rollback && !target.is_field_patch) {
+        match Hook::parse(&target.manifest.unpack()).filter(|_| !is_rollback && !target.is_field_patch) {
             Some(settings) => desired.hooks.push(DesiredHook { target, settings }),
             None => desired.objects.push(target),
         }

@@ -13,9 +13,9 @@ use super::snapshot::{ManifestState, SavedObject, id};
 use crate::apply::contention::{MAX_REVERTS, WINDOW};
 use crate::apply::state_machine::LiveState;
 use crate::cluster::assignment::Assignment;
-use crate::cluster::objects::is_terminating;
 use crate::cluster::scale::ReplicasPath;
 use crate::cluster::workload::Workload;
+use crate::common::packed::Packed;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::Readiness;
 use crate::health::{Health, has_outdated_pods};
@@ -35,7 +35,7 @@ pub struct ManifestDiff<'a> {
     /// The live objects.
     pub live_objects: &'a LiveObjects,
     /// The result of a forced dry-run apply for each existing object that is out of sync.
-    pub predicted: &'a BTreeMap<ObjectRef, Value>,
+    pub predicted: &'a BTreeMap<ObjectRef, Packed>,
     /// The rollout's field manager.
     pub manager: &'a str,
 }
@@ -43,7 +43,7 @@ pub struct ManifestDiff<'a> {
 impl ManifestDiff<'_> {
     /// Returns true if the object matches its desired state.
     pub fn is_object_in_sync(&self, target: &DesiredObject) -> bool {
-        target.is_in_sync(self.state.entry(&target.object), self.live_objects.value(&target.object), self.manager)
+        target.is_in_sync(self.state.entry(&target.object), self.live_objects.get(&target.object), self.manager)
             || completed_jobs::is_completed_job(
                 self.assignment,
                 target,
@@ -76,17 +76,17 @@ impl ManifestDiff<'_> {
         for saved in &mut saved_objects {
             // A pruned object may be deleted, and a rollback must recreate it with the same replica count.
             if self.desired.to_prune.iter().any(|object| object.is_same(&saved.object)) {
-                let replica_count = |object: &Value| ReplicasPath::default().find(object).cloned();
-                let is_replica_count_saved = saved.fields.as_ref().and_then(replica_count).is_some();
+                let replica_count = |object: Value| ReplicasPath::default().find(&object).cloned();
+                let is_replica_count_saved =
+                    saved.fields.as_ref().map(Packed::unpack).and_then(replica_count).is_some();
                 saved.replicas =
                     self.live_objects.value(&saved.object).and_then(replica_count).filter(|_| !is_replica_count_saved);
             }
-            let Some((live, predicted)) = self.live_objects.value(&saved.object).zip(self.predicted.get(&saved.object))
-            else {
+            let Some(predicted) = self.predicted.get(&saved.object).filter(|_| saved.fields.is_some()) else {
                 continue;
             };
-            if saved.fields.is_some() {
-                let set = saved.set.union(&FieldSet::difference(live, predicted));
+            if let Some(live) = &self.live_objects.value(&saved.object) {
+                let set = saved.set.unpack().union(&FieldSet::difference(live, &predicted.unpack()));
                 *saved = SavedObject::capture(&saved.object, Some(live), set, saved.ready);
             }
         }
@@ -95,26 +95,27 @@ impl ManifestDiff<'_> {
 
     /// Captures the current state of one object. A terminating object counts as missing.
     fn capture_object(&self, object: &ObjectRef) -> SavedObject {
-        let live = self.live_objects.get(object).filter(|live| !is_terminating(&live.value));
+        let live = self.live_objects.get(object).filter(|live| !live.is_terminating);
+        let is_ready = live.is_some_and(|live| live.readiness.is_ready_or_unchecked());
+        let unpacked = live.map(|live| live.value.unpack());
+        let live = unpacked.as_ref();
         let owned = |value: &Value| FieldSet::applied_by(self.manager, value).unwrap_or_default();
-        let mut set = live.map(|live| owned(&live.value)).unwrap_or_default();
+        let mut set = live.map(owned).unwrap_or_default();
         if let Some(predicted) = self.predicted.get(object).filter(|_| live.is_some()) {
-            set = set.union(&owned(predicted));
+            set = set.union(&owned(&predicted.unpack()));
         }
         let target = self.desired.objects.iter().find(|target| target.object.is_same(object));
         if let Some((patched_fields, _)) =
             target.filter(|target| target.is_field_patch).and_then(|target| target.fields.as_ref())
         {
-            set = set.union(patched_fields);
+            set = set.union(&patched_fields.unpack());
         }
-        let preserves_replicas = |target: &&DesiredObject| {
-            live.is_some_and(|live| target.preserved_replicas(&live.value, self.manager).is_some())
-        };
+        let preserves_replicas =
+            |target: &&DesiredObject| live.is_some_and(|live| target.preserved_replicas(live, self.manager).is_some());
         if let Some(target) = target.filter(preserves_replicas) {
             set.remove(&target.replicas.names());
         }
-        let is_ready = live.is_some_and(|live| live.readiness.is_ready_or_unchecked());
-        SavedObject::capture(object, live.map(|live| &live.value), set, is_ready)
+        SavedObject::capture(object, live, set, is_ready)
     }
 
     /// Describes drift. Returns the field manager of the first change and a list of the changes, with any other
@@ -131,7 +132,7 @@ impl ManifestDiff<'_> {
         };
         for target in self.desired.objects.iter().filter(|target| !self.is_object_in_sync(target)) {
             let object = &target.object;
-            let Some(live) = self.live_objects.value(object) else {
+            let Some(live) = &self.live_objects.value(object) else {
                 add_change("an unknown client", format!("{object} (deleted)"));
                 continue;
             };
@@ -158,7 +159,8 @@ impl ManifestDiff<'_> {
 
     /// Returns the fields that an object should have and their values, if known.
     pub fn expected_fields(&self, target: &DesiredObject) -> Option<(FieldSet, Value)> {
-        let Some(predicted) = self.predicted.get(&target.object) else { return target.fields.clone() };
+        let Some(predicted) = self.predicted.get(&target.object) else { return target.unpack_fields() };
+        let predicted = &predicted.unpack();
         let set = FieldSet::applied_by(self.manager, predicted).unwrap_or_default();
         let expected = set.project(predicted);
         Some((set, expected))
@@ -192,7 +194,7 @@ impl ManifestDiff<'_> {
     fn is_scaled_to_zero(&self) -> bool {
         let mut serving = self.desired.objects.iter().filter(|target| target.object.serves_requests()).peekable();
         let replicas =
-            |target: &DesiredObject| target.replicas.find(self.live_objects.value(&target.object)?)?.as_i64();
+            |target: &DesiredObject| target.replicas.find(&self.live_objects.value(&target.object)?)?.as_i64();
         serving.peek().is_some() && serving.all(|target| replicas(target) == Some(0))
     }
 
@@ -261,7 +263,7 @@ impl LiveState for ManifestDiff<'_> {
             |live: Option<&LiveObject>, readiness: &Readiness| live.is_some_and(|live| live.readiness == *readiness);
         let is_healthy = |(target, live): (&DesiredObject, Option<&LiveObject>)| match live {
             None => is_observing || (self.is_object_in_sync(target) && self.job_failure(target).is_none()),
-            Some(live) if is_terminating(&live.value) => is_observing,
+            Some(live) if live.is_terminating => is_observing,
             Some(live) => !target.must_be_ready || live.readiness.is_ready_or_unchecked(),
         };
         let is_healthy_or_held = |(target, live): (&DesiredObject, Option<&LiveObject>)| {
@@ -289,8 +291,8 @@ impl LiveState for ManifestDiff<'_> {
                 && live_objects().all(|(target, live)| live.is_some() || target.object.group().is_empty()),
             partial: healthy && live_objects().any(|(_, live)| live.is_some_and(|live| live.is_partial)),
             outdated_pods: live_objects()
-                .filter(|(_, live)| !has_readiness(*live, &Readiness::Ready))
-                .filter_map(|(_, live)| Workload::from_json(&live?.value))
+                .filter(|(target, live)| target.object.group() == "apps" && !has_readiness(*live, &Readiness::Ready))
+                .filter_map(|(_, live)| Workload::from_json(&live?.value.unpack()))
                 .any(|workload| has_outdated_pods(&workload)),
             unchecked: to_i32(unchecked),
             snapshot: is_observing.then(|| id(&self.capture_current())),

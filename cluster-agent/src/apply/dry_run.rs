@@ -14,22 +14,37 @@ use super::desired::DesiredObject;
 use super::errors::{Rejection, rejections};
 use super::field_set::path::FieldPath;
 use super::field_set::{Baseline, FieldSet, managed_entries};
-use super::ownership::takeover::{self, Adopter, Adoption};
+use super::ownership::takeover::{self, Adopter};
 use super::{MAX_CONCURRENCY, SyncContext};
 use crate::apply::errors::Error;
 use crate::apply::{Applier, state_machine};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
-use crate::cluster::{self, objects};
+use crate::cluster::{self, limits, objects};
+use crate::common::packed::Packed;
 use staged::PendingObject;
+use tokio::sync::Semaphore;
+
+/// The total length as JSON of the manifests and live objects in concurrent dry runs. Each dry run has about five parsed
+/// versions of its object. A larger object runs alone.
+const MAX_CONCURRENT_BYTES: u32 = 512 * 1024;
+
+/// What a reconcile keeps of a [`takeover::Adoption`].
+#[derive(Debug)]
+pub(super) struct PlannedAdoption {
+    /// The managed fields to write before applying, or `None` if they need no change.
+    pub(super) managed_fields: Option<Packed>,
+    /// True if the apply removes fields outside the metadata.
+    pub(super) removes_content: bool,
+}
 
 /// The dry-run results for all objects.
 #[derive(Debug, Default)]
 pub(super) struct DryRunResults {
     /// The predicted state of each existing object, with conflicts forced.
-    pub(super) predicted: BTreeMap<ObjectRef, Value>,
+    pub(super) predicted: BTreeMap<ObjectRef, Packed>,
     /// The adoption plan for each existing object: which fields the rollout takes over from other managers.
-    pub(super) adoptions: BTreeMap<ObjectRef, Adoption>,
+    pub(super) adoptions: BTreeMap<ObjectRef, PlannedAdoption>,
     /// Objects that the API server may accept once their dependencies in this change are applied.
     pub(super) pending: Vec<PendingObject>,
     /// Messages about field ownership conflicts.
@@ -48,8 +63,8 @@ impl DryRunResults {
 /// The dry-run result for one object.
 #[derive(Default)]
 struct DryRunResult {
-    predicted: Option<Value>,
-    adoption: Option<Adoption>,
+    predicted: Option<Packed>,
+    adoption: Option<PlannedAdoption>,
     pending: Option<PendingObject>,
     conflicts: Option<String>,
     rejected: Option<String>,
@@ -61,7 +76,8 @@ impl Applier {
         let (diff, needs_dry_run) = (ctx.diff(), needs_dry_run(ctx.assignment, ctx.desired.is_rollback));
         let is_selected = |target: &&DesiredObject| needs_dry_run && !diff.is_object_in_sync(target);
         let targets: Vec<&DesiredObject> = ctx.desired.objects.iter().filter(is_selected).collect();
-        let requests: Vec<_> = targets.iter().map(|target| self.dry_run_object(ctx, target)).collect();
+        let capacity = Semaphore::new(MAX_CONCURRENT_BYTES as usize);
+        let requests: Vec<_> = targets.iter().map(|target| self.dry_run_within(&capacity, ctx, target)).collect();
         let responses: Vec<DryRunResult> = stream::iter(requests).buffered(MAX_CONCURRENCY).try_collect().await?;
         let unreadable = ctx.unreadable_objects.iter().filter(|_| !ctx.desired.is_rollback);
         let pending = unreadable.filter_map(|(object, error)| ctx.pending_object(object, error)).collect();
@@ -86,6 +102,19 @@ impl Applier {
         Ok(results)
     }
 
+    /// Dry-runs an object once `capacity`, in bytes, has room for it.
+    async fn dry_run_within(
+        &self,
+        capacity: &Semaphore,
+        ctx: &SyncContext<'_>,
+        target: &DesiredObject,
+    ) -> Result<DryRunResult, Error> {
+        let live_bytes = ctx.live_objects.get(&target.object).map_or(0, |live| live.value.json_len());
+        let bytes = u32::try_from(target.manifest.json_len() + live_bytes).unwrap_or(u32::MAX);
+        let _permit = capacity.acquire_many(bytes.min(MAX_CONCURRENT_BYTES)).await;
+        limits::hold_packed(self.dry_run_object(ctx, target)).await
+    }
+
     async fn dry_run_object(&self, ctx: &SyncContext<'_>, target: &DesiredObject) -> Result<DryRunResult, Error> {
         let object = &target.object;
         if target.is_field_patch && ctx.live_objects.get(object).is_none() {
@@ -96,7 +125,7 @@ impl Applier {
         };
         if ctx.desired.is_rollback {
             // Nothing blocks a rollback. This dry run only identifies drift.
-            let predicted = self.dry_run_apply(ctx, (target, &kind), true).await.ok();
+            let predicted = self.dry_run_apply(ctx, (target, &kind), true).await.ok().map(Packed::new);
             return Ok(DryRunResult { predicted, ..DryRunResult::default() });
         }
         if !ctx.assignment.sets_only_cron_job_images(object)
@@ -113,18 +142,20 @@ impl Applier {
             }
             result => result?,
         }
-        if let (Some((set, fields)), Some(live)) = (&target.fields, ctx.live_objects.value(object)) {
-            let patched = set.restore_fields(live, fields);
+        let live = ctx.live_objects.value(object);
+        if let Some(live) = &live
+            && let Some(patched) = target.patch(live)
+        {
             let response =
                 objects::patch_object(&self.client, (object, &kind), (live, &patched), &ctx.manager, true).await;
             // A field patch has no conflicts with other managers to examine.
             return ctx.classify_dry_run(target, response.map(|_| None));
         }
-        let Some(live) = ctx.live_objects.value(object) else {
+        let Some(live) = &live else {
             return match self.dry_run_apply(ctx, (target, &kind), ctx.forces_conflicts(target)).await {
                 // The object depends on one that is applied earlier, such as its namespace or a binding's role.
                 Err(error) if error.is_not_found() && names_missing_object(ctx, &error) => Ok(DryRunResult::default()),
-                response => ctx.classify_dry_run(target, response.map(Some)),
+                response => ctx.classify_dry_run(target, response.map(|_| None)),
             };
         };
         self.dry_run_existing(ctx, (target, &kind), live).await
@@ -142,13 +173,14 @@ impl Applier {
         let first_response = self.dry_run_apply(ctx, object_and_kind, ctx.forces_conflicts(target)).await;
         // Further dry runs are pointless while a webhook is unreachable.
         if first_response.as_ref().is_err_and(|error| error.webhook_failure().is_some()) {
-            return ctx.classify_dry_run(target, first_response.map(Some));
+            return ctx.classify_dry_run(target, first_response.map(|_| None));
         }
         let mut conflicts = first_response.as_ref().err().map(cluster::Error::field_conflicts).unwrap_or_default();
         let has_conflicts = !conflicts.is_empty();
         let is_schema_mismatch = first_response.as_ref().err().is_some_and(|error| error.schema_mismatch().is_some());
         let response =
             if has_conflicts { self.dry_run_apply(ctx, object_and_kind, true).await } else { first_response };
+        let response = response.map(Packed::new);
         // 2. Predict the object that the manifest alone would create. Nothing is created.
         let predicted_new = match self.dry_run_create(ctx, object_and_kind).await {
             Ok(predicted_new) => predicted_new,
@@ -189,7 +221,7 @@ impl Applier {
         // can be in the way.
         let has_obstacles = adoption.managed_fields.is_some() || has_conflicts || !removals.is_empty();
         let response = match (response, predicted_new) {
-            (_, Some(predicted_new)) if with_unified_versions.is_some() => Ok(Some(predicted_new)),
+            (_, Some(predicted_new)) if with_unified_versions.is_some() => Ok(Some(Packed::new(predicted_new))),
             // The error was caused by stale fields that are mutually exclusive with the manifest's, such as
             // `rollingUpdate` with the `Recreate` strategy. They are removed before the real apply.
             (Err(error), Some(predicted_new))
@@ -198,13 +230,14 @@ impl Applier {
                     && !adoption.stale_if_forced.is_empty()
                     && !is_immutable_error(&error) =>
             {
-                Ok(Some(predicted_new))
+                Ok(Some(Packed::new(predicted_new)))
             }
             (response, _) => response.map(Some),
         };
         // 6. Build the result: the prediction or rejection, the conflict messages and the adoption plan.
         let mut result = ctx.classify_dry_run(target, response)?;
-        let predicted = result.predicted.as_ref().unwrap_or(live);
+        let predicted = result.predicted.as_ref().filter(|_| has_conflicts).map(Packed::unpack);
+        let predicted = predicted.as_ref().unwrap_or(live);
         let mut messages: Vec<String> =
             conflicts.iter().map(|field| rejections::describe_conflict(field, live, predicted)).collect();
         if !ctx.forces_conflicts(target) {
@@ -213,10 +246,14 @@ impl Applier {
         if !messages.is_empty() {
             result.conflicts = Some(rejections::conflict_message(&target.object, messages));
         }
-        if let Some(predicted) = &mut result.predicted {
-            record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced);
+        if let Some(predicted) = result.predicted.as_mut().filter(|_| !adoption.stale_if_forced.is_empty()) {
+            predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
         }
-        result.adoption = Some(adoption);
+        adoption.stale_fields.remove(&["metadata"]);
+        result.adoption = Some(PlannedAdoption {
+            managed_fields: adoption.managed_fields.map(|entries| Packed::new(entries.into())),
+            removes_content: !adoption.stale_fields.is_empty(),
+        });
         Ok(result)
     }
 }
@@ -224,7 +261,7 @@ impl Applier {
 /// Adds the stale fields to the predicted object's managed fields, so that the snapshot captures them for rollback.
 fn record_stale_fields(predicted: &mut Value, manager: &str, stale: &FieldSet) {
     let entries = predicted.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut);
-    if let Some(entries) = entries.filter(|_| !stale.is_empty()) {
+    if let Some(entries) = entries {
         entries.push(json!({"manager": manager, "operation": "Apply", "fieldsV1": Value::from(stale.clone())}));
     }
 }
@@ -304,7 +341,7 @@ impl SyncContext<'_> {
     fn classify_dry_run(
         &self,
         target: &DesiredObject,
-        response: Result<Option<Value>, cluster::Error>,
+        response: Result<Option<Packed>, cluster::Error>,
     ) -> Result<DryRunResult, Error> {
         let object = &target.object;
         let error = match response {

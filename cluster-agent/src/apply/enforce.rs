@@ -45,11 +45,12 @@ impl Applier {
             return Ok(());
         }
         let live = ctx.live_objects.value(&target.object);
-        let patched = target.fields.as_ref().zip(live).map(|((set, fields), live)| set.restore_fields(live, fields));
-        let (live, next) = patched.as_ref().map_or((None, &target.manifest), |patched| (live, patched));
+        let patched = live.as_ref().and_then(|live| target.patch(live));
+        let live = live.as_ref().filter(|_| patched.is_some());
+        let next = &patched.unwrap_or_else(|| target.manifest.unpack());
         let role = match Policy::bound_role(&target.object, next) {
             Some(role) => match ctx.desired.objects_and_hooks().find(|other| other.object.is_same(&role)) {
-                Some(desired) => Some(desired.manifest.clone()),
+                Some(desired) => Some(desired.manifest.unpack()),
                 None => self.read_role(&role).await?,
             },
             None => None,
@@ -74,8 +75,10 @@ impl Applier {
         }
         let updated: Vec<&ObjectRef> = targets.iter().map(|target| &target.object).collect();
         for object in updated.into_iter().chain(&desired.to_prune) {
-            let live = ctx.live_objects.value(object);
-            let Some(live) = live.filter(|_| self.policy.restricts_content(object)) else { continue };
+            let Some(live) = ctx.live_objects.get(object).filter(|_| self.policy.restricts_content(object)) else {
+                continue;
+            };
+            let live = &live.value.unpack();
             let role = match Policy::bound_role(object, live) {
                 Some(role) => self.read_role(&role).await?,
                 None => None,
@@ -95,9 +98,9 @@ impl Applier {
         if !self.policy.restricts_content(&target.object) {
             return Ok(());
         }
-        let next = match (&target.fields, live) {
-            (Some((set, fields)), Some(live)) => set.restore_fields(live, fields),
-            _ => self.dry_run_apply(ctx, (target, kind), true).await?,
+        let next = match live.and_then(|live| target.patch(live)) {
+            Some(patched) => patched,
+            None => self.dry_run_apply(ctx, (target, kind), true).await?,
         };
         let role = match Policy::bound_role(&target.object, &next) {
             Some(role) => self.read_role(&role).await?,
@@ -109,7 +112,7 @@ impl Applier {
     /// Reads the role of a binding. Returns `None` if it does not exist or the agent may not read it.
     async fn read_role(&self, role: &ObjectRef) -> Result<Option<Value>, Error> {
         let Some(kind) = self.kinds.find(&self.client, role).await? else { return Ok(None) };
-        match objects::read(&self.client, role, &kind).await {
+        match crate::cluster::limits::hold_packed(objects::read(&self.client, role, &kind)).await {
             Err(error) if error.is_forbidden() => Ok(None),
             found => Ok(found?),
         }

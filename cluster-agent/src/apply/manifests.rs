@@ -116,13 +116,13 @@ impl Applier {
         }
         let mut desired = desired_state(assignment, &stored.state, &self.state_store.location(rollout))?;
         desired.exclude_taken_over(&stored.state, |object| {
-            self.belongs_to_other_rollout(assignment, object, live_objects.value(object))
+            self.belongs_to_other_rollout(assignment, object, live_objects.value(object).as_ref())
         });
         fields::resolve_images(assignment, &mut desired, &live_objects).map_err(Rejection::Invalid)?;
         let is_applied = assignment.applied_hash() == Some(&desired.hash);
         for target in &mut desired.objects {
             target.replicas = self.kinds.replicas_path(&target.object);
-            if let Some(live) = live_objects.value(&target.object).filter(|_| is_applied) {
+            if is_applied && let Some(live) = &live_objects.value(&target.object) {
                 target.leave_replicas_to_autoscaler(live);
             }
         }
@@ -131,7 +131,7 @@ impl Applier {
         }
         unreadable::exclude_unreadable(&mut desired, unreadable.iter().map(|(object, _)| object).chain(&forbidden));
         let manager = images::field_manager_name(rollout);
-        stored.state.recover_inventory(&manager, |object| live_objects.value(object));
+        stored.state.recover_inventory(&manager, |object| live_objects.get(object));
         Ok(SyncContext {
             assignment,
             manager,
@@ -277,7 +277,7 @@ impl Applier {
         for target in &ctx.desired.objects {
             let unready_object =
                 ctx.live_objects.get(&target.object).filter(|live| !live.readiness.is_ready_or_unchecked());
-            let live = unready_object.and_then(|live| Workload::from_json(&live.value));
+            let live = unready_object.and_then(|live| Workload::from_json(&live.value.unpack()));
             let Some(live) = live.filter(|live| live.kind == WorkloadKind::StatefulSet) else { continue };
             let assigned_workload = AssignedWorkload {
                 kind: live.kind,
@@ -298,7 +298,11 @@ impl SyncContext<'_> {
     async fn apply_readiness_overrides(&mut self) {
         let checks = self.assignment.spec.manifests.as_ref().map_or(&[][..], |manifests| &manifests.health_check_exprs);
         let manifest_of = |object: &ObjectRef| {
-            self.desired.objects.iter().find(|target| target.object.is_same(object)).map(|target| &target.manifest)
+            self.desired
+                .objects
+                .iter()
+                .find(|target| target.object.is_same(object))
+                .map(|target| target.manifest.unpack())
         };
         let rollout = &self.assignment.spec.rollout.name;
         inspector::apply_readiness_overrides(rollout, checks, manifest_of, &mut self.live_objects).await;

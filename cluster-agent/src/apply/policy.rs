@@ -125,8 +125,9 @@ impl Policy {
             return None;
         }
         if is_namespace(object) {
+            let manifest = target.manifest.unpack();
             // A label that only `next` has was added by an admission webhook.
-            let mut labels = live.into_iter().chain([&target.manifest]).flat_map(pod_security_labels);
+            let mut labels = live.into_iter().chain([&manifest]).flat_map(pod_security_labels);
             let label = labels.find(|label| {
                 live.map_or(&Value::Null, |live| &live["metadata"]["labels"][label])
                     != &next["metadata"]["labels"][label]
@@ -211,8 +212,8 @@ fn pod_security_labels(object: &Value) -> impl Iterator<Item = &String> {
 
 /// Validates the manifests and returns a message about the first problem.
 pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Option<String> {
-    let has_foreign_label = |target: &DesiredObject| {
-        let label = target.manifest.pointer("/metadata/labels").and_then(|labels| labels.get(ROLLOUT_LABEL));
+    let has_foreign_label = |manifest: &Value| {
+        let label = manifest.pointer("/metadata/labels").and_then(|labels| labels.get(ROLLOUT_LABEL));
         label.is_some_and(|label| label.as_str() != Some(rollout))
     };
     let objects = &desired.objects;
@@ -222,7 +223,8 @@ pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Option<Str
         if is_duplicate(target) {
             return Some(format!("{} is listed more than once", target.object));
         }
-        if has_foreign_label(target) {
+        let manifest = target.manifest.unpack();
+        if has_foreign_label(&manifest) {
             return Some(format!(
                 "{}: the label {ROLLOUT_LABEL} is reserved for the agent; remove it from the manifest",
                 target.object
@@ -232,14 +234,14 @@ pub fn validate_manifests(desired: &DesiredObjects, rollout: &str) -> Option<Str
             return Some(format!("{}: rollouts may not set the fields of a Secret", target.object));
         }
         if target.object.is_secret() {
-            let error = crds::Manifest(target.manifest.clone()).check_secret().err()?;
+            let error = crds::Manifest(manifest).check_secret().err()?;
             return Some(format!("{}: {error}", target.object));
         }
         // A rollback restores the previous fields unchecked.
         if target.fields.is_some() {
             return None;
         }
-        duplicate_keys::describe_duplicate(&target.manifest).map(|message| format!("{}: {message}", target.object))
+        duplicate_keys::describe_duplicate(&manifest).map(|message| format!("{}: {message}", target.object))
     })
 }
 

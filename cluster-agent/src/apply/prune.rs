@@ -13,6 +13,7 @@ use super::field_set::FieldSet;
 use super::snapshot::{InventoryEntry, uid};
 use crate::apply::Applier;
 use crate::apply::errors::Error;
+use crate::cluster::limits;
 use crate::cluster::objects::{self, is_terminating};
 
 impl Applier {
@@ -40,7 +41,9 @@ impl Applier {
             ctx.desired.to_prune.iter().filter(|object| include(object)).cloned().collect();
         order::sort_for_deletion(&mut to_prune, Clone::clone);
         for object in to_prune {
-            let pruned = self.prune_object(ctx, &object).await.map_err(|error| SyncError::classify(&object, error));
+            let pruned = limits::hold_packed(self.prune_object(ctx, &object))
+                .await
+                .map_err(|error| SyncError::classify(&object, error));
             if matches!(pruned, Ok(None)) {
                 ctx.stored.state.remove_entry(&object);
                 ctx.desired.to_prune.retain(|item| *item != object);
@@ -52,7 +55,7 @@ impl Applier {
 
     /// Deletes, orphans or retains one object. Returns a wait reason if its deletion is still in progress.
     async fn prune_object(&self, ctx: &mut SyncContext<'_>, object: &ObjectRef) -> Result<Option<String>, Error> {
-        let Some(live) = ctx.live_objects.value(object) else { return Ok(None) };
+        let Some(live) = &ctx.live_objects.value(object) else { return Ok(None) };
         let Some(kind) = self.find_allowed_kind(object).await? else { return Ok(None) };
         let rollout = &ctx.assignment.spec.rollout.name;
         // Until a revision has succeeded, objects that did not exist before are pruned regardless of annotations.

@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::field_set::{FieldSet, entry_string, managed_entries};
+use crate::common::packed::Packed;
+use crate::health::live_objects::LiveObject;
 
 /// The maximum number of references in an assignment and its stored state. A rollback lists each of a payload's 1,000
 /// objects three times, and the state adds those of earlier revisions. The member controls both, and references are
@@ -86,9 +88,9 @@ pub struct SavedObject {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,
     /// The captured fields.
-    pub set: FieldSet,
+    pub set: Packed<FieldSet>,
     /// The object projected onto `set`, or null if it did not exist.
-    pub fields: Option<Value>,
+    pub fields: Option<Packed>,
     /// The replica count of an object that may be deleted, if the rollout did not own that field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<Value>,
@@ -119,9 +121,9 @@ impl SavedObject {
     /// Captures the fields in `set` from a live object.
     pub fn capture(object: &ObjectRef, live: Option<&Value>, set: FieldSet, ready: bool) -> Self {
         // A Secret is saved as missing, so that a rollback does not restore it. Pruning never finds it either.
-        let fields = live.filter(|_| !object.is_secret()).map(|live| set.project(live));
+        let fields = live.filter(|_| !object.is_secret()).map(|live| Packed::new(set.project(live)));
         let (uid, ready) = (live.map(uid), ready && live.is_some());
-        Self { object: object.clone(), uid, set, fields, replicas: None, ready }
+        Self { object: object.clone(), uid, set: Packed::new(set), fields, replicas: None, ready }
     }
 
     /// Adds fields that are captured for the first time. Previously captured fields keep their values.
@@ -129,18 +131,19 @@ impl SavedObject {
         // An object that was missing stays missing, even if it has been created since.
         let Some(fields) = &mut self.fields else { return };
         self.replicas = self.replicas.take().or_else(|| current.replicas.clone());
-        let added = current.set.minus(&self.set);
-        self.set = self.set.union(&current.set);
-        if let Some(live) = &current.fields {
-            *fields = self.set.merge(fields, &added.project(live));
+        let (before, captured) = (self.set.unpack(), current.set.unpack());
+        let (added, set) = (captured.minus(&before), before.union(&captured));
+        if let Some(live) = current.fields.as_ref().filter(|_| !added.is_empty()) {
+            *fields = Packed::new(set.merge(&fields.unpack(), &added.project(&live.unpack())));
         }
+        self.set = Packed::new(set);
     }
 }
 
 /// Returns the snapshot ID: a hash of the captured field values and of which objects are missing.
 pub fn id(objects: &[SavedObject]) -> String {
-    let mut all: Vec<(&ObjectRef, &Option<Value>)> =
-        objects.iter().map(|saved| (&saved.object, &saved.fields)).collect();
+    let hash = |fields: &Packed| short_sha256(&fields.json());
+    let mut all: Vec<_> = objects.iter().map(|saved| (&saved.object, saved.fields.as_ref().map(hash))).collect();
     all.sort_by_key(|(object, _)| *object);
     // Serializing plain data cannot fail. Map keys are sorted, so the hash is stable.
     short_sha256(&serde_json::to_string(&all).unwrap_or_default())
@@ -227,11 +230,11 @@ impl ManifestState {
     }
 
     /// Updates inventory entries for objects that were created or recreated but not recorded because of a crash.
-    pub fn recover_inventory<'a>(&mut self, manager: &str, live: impl Fn(&ObjectRef) -> Option<&'a Value>) {
+    pub fn recover_inventory<'a>(&mut self, manager: &str, live: impl Fn(&ObjectRef) -> Option<&'a LiveObject>) {
         for entry in &mut self.inventory {
-            let is_owned = |live: &&Value| FieldSet::applied_by(manager, live).is_some();
-            let Some(live) = live(&entry.object).filter(is_owned) else { continue };
-            if entry.uid.as_ref() != Some(&uid(live)) {
+            let Some(live) = live(&entry.object).filter(|live| entry.uid.as_ref() != Some(&live.uid)) else { continue };
+            let live = &live.value.unpack();
+            if FieldSet::applied_by(manager, live).is_some() {
                 let (object, uid) = (entry.object.clone(), Some(uid(live)));
                 *entry = InventoryEntry {
                     object,

@@ -29,9 +29,13 @@ fn api(client: &Client, object: &ObjectRef, kind: &Kind) -> Api<DynamicObject> {
     cluster::api(client, &kind.resource, &object.namespace)
 }
 
-fn to_json(object: &DynamicObject) -> Value {
-    // Cannot fail: the object was parsed from JSON.
-    serde_json::to_value(object).unwrap_or_default()
+fn to_json(mut object: DynamicObject) -> Value {
+    // The content can be large, so it is moved. Serializing cannot fail: the object was parsed from JSON.
+    let mut value = std::mem::replace(&mut object.data, json!({}));
+    if let (Some(fields), Ok(Value::Object(header))) = (value.as_object_mut(), serde_json::to_value(object)) {
+        fields.extend(header);
+    }
+    value
 }
 
 /// Reads an object with a quorum read. Returns `None` if it does not exist, and for a Secret, which is never read.
@@ -40,7 +44,7 @@ pub async fn read(client: &Client, object: &ObjectRef, kind: &Kind) -> Result<Op
         return Ok(None);
     }
     let found = call("read an object", api(client, object, kind).get_opt(&object.name)).await?;
-    Ok(found.as_ref().map(to_json))
+    Ok(found.map(to_json))
 }
 
 /// Applies a [`body`] as this field manager and returns the resulting object. A Secret is only created if it is
@@ -61,7 +65,7 @@ pub async fn apply(
     let api = api(client, object, kind);
     let applied =
         cluster::call_mutation("apply an object", api.patch(&object.name, &parameters, &Patch::Apply(body))).await?;
-    Ok(to_json(&applied))
+    Ok(to_json(applied))
 }
 
 /// Creates an object from a [`body`] and returns the result. Unlike [`apply`], fails if the object exists,
@@ -82,7 +86,7 @@ pub async fn create(
         let request = request.create(&parameters, body.to_string().into_bytes()).map_err(kube::Error::BuildRequest)?;
         client.request::<DynamicObject>(request).await
     };
-    Ok(to_json(&cluster::call_mutation("create an object", created).await?))
+    Ok(to_json(cluster::call_mutation("create an object", created).await?))
 }
 
 /// Patches an object from `live` to `next` and returns the result, or `None` if they are equal.
@@ -114,7 +118,7 @@ pub async fn patch_object(
     let api = api(client, object, kind);
     let patched = api.patch(&object.name, &parameters, &patch);
     let changed = cluster::call_mutation("patch an object", patched).await.map_err(map_patch_conflict)?;
-    Ok(Some(to_json(&changed)))
+    Ok(Some(to_json(changed)))
 }
 
 /// Converts a failed JSON patch to a conflict.
@@ -198,8 +202,8 @@ pub fn validate_reference(object: &ObjectRef) -> Option<String> {
 
 /// Builds a server-side apply body from the manifest, the rollout label and, if the object exists, `uid` and
 /// `resourceVersion` preconditions.
-pub fn body(manifest: &Value, rollout: &str, live: Option<&Value>) -> Value {
-    let mut body = manifest.clone();
+pub fn body(manifest: Value, rollout: &str, live: Option<&Value>) -> Value {
+    let mut body = manifest;
     let Some(metadata) = body.get_mut("metadata").and_then(Value::as_object_mut) else { return body };
     if let Some(labels) = metadata.entry("labels").or_insert_with(|| json!({})).as_object_mut() {
         labels.insert(ROLLOUT_LABEL.to_owned(), rollout.into());
@@ -246,10 +250,10 @@ mod tests {
         live["metadata"]["resourceVersion"] = "42".into();
         let mut expected = config_map("a", json!({"x": "1"}));
         expected["metadata"]["labels"] = json!({ROLLOUT_LABEL: "checkout"});
-        assert_eq!(body(&written, "checkout", None), expected);
+        assert_eq!(body(written.clone(), "checkout", None), expected);
         expected["metadata"]["uid"] = "u1".into();
         expected["metadata"]["resourceVersion"] = "42".into();
-        assert_eq!(body(&written, "checkout", Some(&live)), expected);
+        assert_eq!(body(written.clone(), "checkout", Some(&live)), expected);
     }
 
     #[test]

@@ -20,7 +20,6 @@ use super::inspector::pod_selector;
 use super::live_objects::LiveObject;
 use super::readiness::{Readiness, condition, integer_at, is_status_stale, items_at, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
-use crate::cluster::objects::is_terminating;
 use crate::cluster::workload::{self, Workload};
 use crate::cluster::{call, pods};
 use crate::common::clock::now;
@@ -138,7 +137,7 @@ impl PodClassifier<'_> {
         unready: Vec<&LiveObject>,
         may_read: impl Fn(&AssignedWorkload) -> bool,
     ) -> Option<PodState> {
-        let mut managed: Vec<_> = unready.iter().flat_map(|live| managed_workloads(&live.value)).collect();
+        let mut managed: Vec<_> = unready.iter().flat_map(|live| managed_workloads(&live.value.unpack())).collect();
         managed.retain(may_read);
         managed.truncate(MAX_MANAGED_WORKLOADS);
         let mut worst = None;
@@ -146,7 +145,7 @@ impl PodClassifier<'_> {
             worst = worst.max(self.classify_managed(target).await);
         }
         for live in &unready {
-            worst = worst.max(self.classify_object(&live.value).await);
+            worst = worst.max(self.classify_object(&live.value.unpack()).await);
         }
         worst.filter(|state| *state > PodState::Evicted || !unready.iter().any(|live| has_failed(live)))
     }
@@ -228,10 +227,11 @@ impl PodClassifier<'_> {
 /// Returns true if an object's controller reports a failure. The object's own progress deadline does not count, because
 /// that condition can be stale, and the rollout's deadline applies instead.
 fn has_failed(live: &LiveObject) -> bool {
-    let timed_out = condition(&live.value, "Progressing").is_some_and(|item| item.reason == "ProgressDeadlineExceeded");
+    let timed_out =
+        condition(&live.value.unpack(), "Progressing").is_some_and(|item| item.reason == "ProgressDeadlineExceeded");
     // Argo CD reports `Degraded` for a workload's own deadline, and while an autoscaler has no metrics for new pods.
-    let is_inconclusive = timed_out || is_synced_application(&live.value);
-    is_terminating(&live.value) || (matches!(live.readiness, Readiness::Failed(_)) && !is_inconclusive)
+    let is_inconclusive = timed_out || is_synced_application(&live.value.unpack());
+    live.is_terminating || (matches!(live.readiness, Readiness::Failed(_)) && !is_inconclusive)
 }
 
 fn is_synced_application(object: &Value) -> bool {

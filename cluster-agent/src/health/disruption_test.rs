@@ -62,7 +62,7 @@ async fn classify(objects: &[Value], pods: Vec<Value>, evicted_pod: &str) -> Opt
         };
         (200, body.to_string().into())
     });
-    let live = |value: &Value| LiveObject { readiness: readiness(value), value: value.clone(), is_partial: false };
+    let live = |value: &Value| LiveObject::new(value.clone(), readiness(value));
     let objects: Vec<LiveObject> = objects.iter().map(live).collect();
     let may_read = |target: &AssignedWorkload| target.namespace == "shop";
     PodClassifier { client: &client, healthy_at: at(-1000) }.classify_objects(objects.iter().collect(), may_read).await

@@ -18,7 +18,6 @@ use super::readiness::{self, Readiness, integer_at, items_at, string_at};
 use super::suspension::is_suspended;
 use super::{flux, health, nodes};
 use crate::cluster::discovery::Kind;
-use crate::cluster::objects::is_terminating;
 use crate::cluster::workload::Workload;
 use crate::cluster::{Error, call};
 use crate::common::clock::now;
@@ -69,7 +68,7 @@ impl Inspector {
             readiness = self.diagnose_object(&value, readiness).await;
         }
         let is_partial = health.is_some_and(|health| health.observation.partial);
-        Ok(LiveObject { value, readiness, is_partial })
+        Ok(LiveObject { is_partial, ..LiveObject::new(value, readiness) })
     }
 
     /// Checks whether an unready object is legitimately waiting, and otherwise adds the cause. Failed lookups leave the
@@ -163,10 +162,10 @@ fn last_write_time(object: &Value, with_status: bool) -> Option<Timestamp> {
 /// the manifest, and objects that lag behind another of its objects.
 ///
 /// `manifest_of` returns an object's desired manifest.
-pub async fn apply_readiness_overrides<'a>(
+pub async fn apply_readiness_overrides(
     rollout: &str,
     checks: &[HealthCheckExpr],
-    manifest_of: impl Fn(&ObjectRef) -> Option<&'a Value>,
+    manifest_of: impl Fn(&ObjectRef) -> Option<Value>,
     live_objects: &mut LiveObjects,
 ) {
     let mut runner = CheckRunner::new(rollout);
@@ -176,13 +175,14 @@ pub async fn apply_readiness_overrides<'a>(
         if let Some(readiness) = lag {
             live.readiness = readiness;
         } else if let Some(check) = HealthCheckExpr::find(checks, object)
-            && let Some(readiness) = evaluate_health_check(&mut runner, check, &mut live.value).await
+            && let Some(readiness) = evaluate_health_check(&mut runner, check, &mut live.value.unpack()).await
         {
-            live.readiness = wait_for_controller(&live.value, readiness);
+            live.readiness = wait_for_controller(&live.value.unpack(), readiness);
         }
-        let is_intentional = manifest_of(object).is_some_and(is_suspended) && is_suspended(&live.value);
+        let is_intentional =
+            || manifest_of(object).as_ref().is_some_and(is_suspended) && is_suspended(&live.value.unpack());
         let is_waiting = matches!(live.readiness, Readiness::InProgress(_) | Readiness::Held(_));
-        if is_intentional && is_waiting && !is_terminating(&live.value) {
+        if is_waiting && !live.is_terminating && is_intentional() {
             live.readiness = Readiness::Unchecked;
         }
     }
@@ -191,12 +191,12 @@ pub async fn apply_readiness_overrides<'a>(
 /// Returns `InProgress` if the status of an Argo `Rollout` predates the pod template in its `workloadRef`. A new
 /// template does not change the generation of the `Rollout` itself.
 fn check_workload_ref(object: &ObjectRef, live_objects: &LiveObjects) -> Option<Readiness> {
-    let live = live_objects.value(object)?;
+    let live = &live_objects.get(object).filter(|_| object.kind == "Rollout")?.value.unpack();
     let observed: i64 = string_at(live, "/status/workloadObservedGeneration").parse().ok()?;
     let [api_version, kind, name] =
         ["apiVersion", "kind", "name"].map(|field| string_at(live, &format!("/spec/workloadRef/{field}")).to_owned());
     let workload = ObjectRef { api_version, kind, namespace: object.namespace.clone(), name };
-    (observed < integer_at(live_objects.value(&workload)?, "/metadata/generation", 0))
+    (observed < integer_at(&live_objects.value(&workload)?, "/metadata/generation", 0))
         .then(|| Readiness::InProgress(format!("the controller has not observed the change to {workload} yet")))
 }
 

@@ -12,10 +12,11 @@ fn assess(manifest: &str, live: &str, checks: &[HealthCheckExpr]) -> Readiness {
     let mut desired = json!({"apiVersion": value["apiVersion"], "kind": value["kind"], "metadata": {"namespace": "shop", "name": "a"}});
     desired["spec"] = crds::yaml::from_str(manifest).unwrap();
     let desired = Manifest(desired);
-    let live = LiveObject { readiness: readiness::readiness(&value), value, is_partial: false };
+    let readiness = readiness::readiness(&value);
+    let live = LiveObject::new(value, readiness);
     let mut live_objects = LiveObjects(vec![(desired.object(), Some(live))]);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    runtime.block_on(apply_readiness_overrides("web", checks, |_| Some(&desired.0), &mut live_objects));
+    runtime.block_on(apply_readiness_overrides("web", checks, |_| Some(desired.0.clone()), &mut live_objects));
     live_objects.0.remove(0).1.unwrap().readiness
 }
 
@@ -133,7 +134,7 @@ async fn argo_rollout_is_ready_only_after_observing_its_workload_ref() {
         let mut live_objects = LiveObjects::default();
         for value in [rollout, deployment] {
             let object = Manifest(value.clone()).object();
-            live_objects.insert(&object, Some(LiveObject { value, readiness: Readiness::Ready, is_partial: false }));
+            live_objects.insert(&object, Some(LiveObject::new(value, Readiness::Ready)));
         }
         apply_readiness_overrides("web", &[], |_| None, &mut live_objects).await;
         assert_eq!(live_objects.0.remove(0).1.unwrap().readiness.is_ready_or_unchecked(), is_ready);

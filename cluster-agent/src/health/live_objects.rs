@@ -1,19 +1,54 @@
 //! Live objects together with their readiness. No I/O.
 
+use std::sync::OnceLock;
+
 use crds::ObjectRef;
 use serde_json::Value;
 
 use super::readiness::Readiness;
+use crate::cluster::objects::is_terminating;
+use crate::common::packed::Packed;
 
 /// A live object and its readiness.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LiveObject {
     /// The object, including its managed fields.
-    pub value: Value,
+    pub value: Packed,
+    /// The object's `metadata.uid`.
+    pub uid: String,
+    /// True if the object is being deleted.
+    pub is_terminating: bool,
     /// The readiness of the object.
     pub readiness: Readiness,
     /// True if the object is ready although some pods run an older template.
     pub is_partial: bool,
+    /// The first comparison with a desired state. A reconcile needs the same one many times.
+    pub comparison: OnceLock<Comparison>,
+}
+
+/// The result of comparing a live object with a desired state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Comparison {
+    /// The hash of the desired manifest.
+    pub manifest_hash: String,
+    /// The hash of the live values of the rollout's fields.
+    pub fields_hash: String,
+    /// True if the desired state consists of individual fields, and they have their values.
+    pub fields_match: bool,
+}
+
+impl LiveObject {
+    /// Packs an object.
+    pub fn new(value: Value, readiness: Readiness) -> Self {
+        Self {
+            uid: value["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
+            is_terminating: is_terminating(&value),
+            value: Packed::new(value),
+            readiness,
+            is_partial: false,
+            comparison: OnceLock::new(),
+        }
+    }
 }
 
 /// The objects that were read, by reference. `None` means that the object does not exist.
@@ -26,9 +61,9 @@ impl LiveObjects {
         self.0.iter().find(|(existing, _)| existing.is_same(object)).and_then(|(_, live)| live.as_ref())
     }
 
-    /// Returns the JSON of the object with this reference, if it exists.
-    pub fn value(&self, object: &ObjectRef) -> Option<&Value> {
-        self.get(object).map(|live| &live.value)
+    /// Unpacks the object with this reference, if it exists.
+    pub fn value(&self, object: &ObjectRef) -> Option<Value> {
+        self.get(object).map(|live| live.value.unpack())
     }
 
     /// Inserts or updates an object's live state.

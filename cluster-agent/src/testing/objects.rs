@@ -76,9 +76,13 @@ pub(crate) fn owned_config_map(name: &str, uid: &str, data: Value) -> Value {
     live(name, uid, data.clone(), entries)
 }
 
+/// Returns a live object that is ready.
+pub(crate) fn ready(value: &Value) -> LiveObject {
+    LiveObject::new(value.clone(), Readiness::Ready)
+}
+
 /// Returns live objects from `ConfigMap`s that are either ready or missing.
 pub(crate) fn live_config_maps(all: &[(&str, Option<Value>)]) -> LiveObjects {
-    let ready = |value: &Value| LiveObject { value: value.clone(), readiness: Readiness::Ready, is_partial: false };
     LiveObjects(all.iter().map(|(name, value)| (config_map_ref(name), value.as_ref().map(ready))).collect())
 }
 

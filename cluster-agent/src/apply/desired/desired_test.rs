@@ -9,6 +9,7 @@ use crate::apply::snapshot::{SavedObject, Snapshot};
 use crate::cluster::assignment::fixtures::{accepted, with_status};
 use crate::testing::objects::{
     OWN_MANAGER, config_map, config_map_ref, created_entry, live, managed_entry, manifest_assignment, owned_config_map,
+    ready,
 };
 
 fn reported_assignment(assignment: &RolloutAssignment, applied: Option<&str>) -> Assignment {
@@ -70,7 +71,7 @@ fn rule_13_rollback_targets_the_snapshot() {
     let desired = desired_state(&reported_assignment(&rollback, Some("desired")), &state(), "").unwrap();
     assert_eq!((desired.hash.as_str(), desired.is_rollback), ("before", true));
     let [target] = &desired.objects[..] else { panic!("{desired:?}") };
-    assert_eq!(target.manifest, config_map("a", json!({"x": "old"})));
+    assert_eq!(target.manifest.unpack(), config_map("a", json!({"x": "old"})));
     // The object was not ready before, so it need not be ready now.
     assert!(!target.must_be_ready);
     // "c" may have existed before, and it has not been changed since.
@@ -145,17 +146,17 @@ fn object_is_in_sync_when_it_matches_last_apply() {
         fields_hash: Some(owned_fields_hash(&existing, OWN_MANAGER)),
         ..created_entry("a")
     };
-    assert!(target.is_in_sync(Some(&entry), Some(&existing), OWN_MANAGER));
+    assert!(target.is_in_sync(Some(&entry), Some(&ready(&existing)), OWN_MANAGER));
     let changed = owned_config_map("a", "u1", json!({"x": "2"}));
     let another = owned_config_map("a", "u2", json!({"x": "1"}));
     let mut taken = existing.clone();
     taken["metadata"]["managedFields"][0]["manager"] = "kubectl-edit".into();
     for other in [None, Some(&changed), Some(&another), Some(&taken)] {
-        assert!(!target.is_in_sync(Some(&entry), other, OWN_MANAGER), "{other:?}");
+        assert!(!target.is_in_sync(Some(&entry), other.map(ready).as_ref(), OWN_MANAGER), "{other:?}");
     }
-    assert!(!target.is_in_sync(None, Some(&existing), OWN_MANAGER));
+    assert!(!target.is_in_sync(None, Some(&ready(&existing)), OWN_MANAGER));
     let older = InventoryEntry { manifest_hash: Some("older".to_owned()), ..entry };
-    assert!(!target.is_in_sync(Some(&older), Some(&existing), OWN_MANAGER));
+    assert!(!target.is_in_sync(Some(&older), Some(&ready(&existing)), OWN_MANAGER));
 }
 
 #[test]
@@ -164,8 +165,12 @@ fn rollback_compares_only_field_values() {
     rollback.spec.intent = Intent::Rollback;
     let desired = desired_state(&reported_assignment(&rollback, Some("desired")), &state(), "").unwrap();
     let untouched = owned_config_map("a", "u1", json!({"x": "old", "theirs": "1"}));
-    assert!(desired.objects[0].is_in_sync(None, Some(&untouched), "no-such-manager"));
-    assert!(!desired.objects[0].is_in_sync(None, Some(&owned_config_map("a", "u1", json!({"x": "new"}))), OWN_MANAGER));
+    assert!(desired.objects[0].is_in_sync(None, Some(&ready(&untouched)), "no-such-manager"));
+    assert!(!desired.objects[0].is_in_sync(
+        None,
+        Some(&ready(&owned_config_map("a", "u1", json!({"x": "new"})))),
+        OWN_MANAGER
+    ));
 }
 
 #[test]
@@ -176,7 +181,7 @@ fn custom_replicas_path_is_preserved() {
     assert_eq!(target.preserved_replicas(&live, OWN_MANAGER), None);
     target.replicas = ReplicasPath::parse(".spec.size").unwrap();
     assert_eq!(target.preserved_replicas(&live, OWN_MANAGER), Some(&json!(6)));
-    target.manifest["spec"]["size"] = 3.into();
+    target.manifest.edit(|manifest| manifest["spec"]["size"] = 3.into());
     assert_eq!(target.preserved_replicas(&live, OWN_MANAGER), None);
 }
 
@@ -225,6 +230,9 @@ fn rule_22_drift_after_rollback_is_detected() {
         manifest_hash: Some(target.manifest_hash.clone()),
         fields_hash: Some(target.fields_hash(&existing("rewritten"), OWN_MANAGER)),
     };
-    assert!(target.is_in_sync(Some(&entry), Some(&existing("rewritten")), OWN_MANAGER), "as the API server stored it");
-    assert!(!target.is_in_sync(Some(&entry), Some(&existing("bad again")), OWN_MANAGER));
+    assert!(
+        target.is_in_sync(Some(&entry), Some(&ready(&existing("rewritten"))), OWN_MANAGER),
+        "as the API server stored it"
+    );
+    assert!(!target.is_in_sync(Some(&entry), Some(&ready(&existing("bad again"))), OWN_MANAGER));
 }

@@ -9,6 +9,7 @@ use super::{DesiredObject, DesiredObjects};
 use crate::apply::field_set::FieldSet;
 use crate::apply::field_set::path::{FieldPath, PathStep};
 use crate::cluster::assignment::Assignment;
+use crate::common::packed::Packed;
 use crate::health::live_objects::LiveObjects;
 use crate::health::readiness::{items_at, string_at};
 
@@ -22,7 +23,10 @@ pub(super) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, St
             || format!("{}: '{}' selects a list element, so its value must be a map", fields.object, field.path);
         values = set.merge(&values, &nest_value(&path.0, &field.value).ok_or_else(not_a_map)?);
     }
-    Ok(DesiredObject { is_field_patch: true, ..DesiredObject::from_fields(&fields.object, set, values) })
+    Ok(DesiredObject {
+        is_field_patch: true,
+        ..DesiredObject::from_fields(&fields.object, Packed::new(set), Packed::new(values))
+    })
 }
 
 /// Points the images of a field patch to the lists in which the live object has their containers.
@@ -37,7 +41,7 @@ pub(crate) fn resolve_images(
     let Some(fields) = assignment.fields().filter(|_| !desired.is_rollback) else { return Ok(()) };
     let target = desired.objects.iter_mut().find(|target| target.is_field_patch);
     if let Some((target, live)) = target.zip(live_objects.value(&fields.object)) {
-        *target = desired_patch(&with_resolved_images(fields, live)?)?;
+        *target = desired_patch(&with_resolved_images(fields, &live)?)?;
     }
     Ok(())
 }
@@ -103,10 +107,10 @@ fn nest_value(steps: &[PathStep], value: &Value) -> Option<Value> {
 /// Returns a message if a patched object or one of its selected list elements does not exist.
 pub(crate) fn find_missing_target(desired: &[DesiredObject], live_objects: &LiveObjects) -> Option<String> {
     desired.iter().filter(|target| target.is_field_patch).find_map(|target| {
-        let Some(live) = live_objects.value(&target.object) else {
+        let Some(live) = &live_objects.value(&target.object) else {
             return Some(format!("{} does not exist", target.object));
         };
-        let (set, _) = target.fields.as_ref()?;
+        let (set, _) = target.unpack_fields()?;
         let element = set.element_paths().into_iter().find(|element| element.find(live).is_none())?;
         let names = ["containers", "initContainers"].map(|list| container_names(&target.object, live, list)).concat();
         let hint = match names.as_slice() {
@@ -123,6 +127,7 @@ pub(crate) fn find_missing_target(desired: &[DesiredObject], live_objects: &Live
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::objects::ready;
     use crate::testing::objects::{config_map_ref, live, live_config_maps, managed_entry};
 
     fn fields(set: &[(&str, Value)]) -> AssignedFields {
@@ -159,15 +164,15 @@ mod tests {
             ("spec.new", json!([1])),
         ]))
         .unwrap();
-        let (set, values) = target.fields.clone().unwrap();
-        assert!(!target.is_in_sync(None, Some(&before), "ours"));
+        let (set, values) = target.unpack_fields().unwrap();
+        assert!(!target.is_in_sync(None, Some(&ready(&before)), "ours"));
         let changed = set.restore_fields(&before, &values);
         let mut expected = before.clone();
         expected["spec"]["containers"][0]["image"] = "v2".into();
         expected["spec"]["source"] = json!({"revision": "v2"});
         expected["spec"]["new"] = json!([1]);
         assert_eq!(changed, expected);
-        assert!(target.is_in_sync(None, Some(&changed), "ours"));
+        assert!(target.is_in_sync(None, Some(&ready(&changed)), "ours"));
         // The stored state serializes the set as JSON.
         let saved: FieldSet = serde_json::from_value(serde_json::to_value(&set).unwrap()).unwrap();
         assert_eq!(saved.restore_fields(&changed, &saved.project(&before)), before);

@@ -77,7 +77,7 @@ pub(super) fn completed_job_ids(
     }
     let is_complete = |target: &&DesiredObject| match live_objects.get(&target.object) {
         Some(live) => {
-            live.readiness == Readiness::Ready && !string_at(&live.value, "/status/completionTime").is_empty()
+            live.readiness == Readiness::Ready && !string_at(&live.value.unpack(), "/status/completionTime").is_empty()
         }
         None => has_completion_event(assignment, target, state),
     };
@@ -121,7 +121,7 @@ mod tests {
         let target = desired_state(&first, &state, "").unwrap();
         let mut value = job("v1");
         value["status"] = json!({"completionTime": "x"});
-        let live = LiveObject { value, readiness: Readiness::Ready, is_partial: false };
+        let live = LiveObject::new(value, Readiness::Ready);
         let live_objects = LiveObjects(vec![(target.objects[0].object.clone(), Some(live))]);
         assert!(!is_completed_job(&first, &target.objects[0], &state, None));
         let completed_ids = completed_job_ids(&first, &target, &state, &live_objects);

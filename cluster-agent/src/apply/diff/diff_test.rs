@@ -21,7 +21,7 @@ struct Case {
     reported: Option<(ReportOutcome, Option<&'static str>)>,
     state: ManifestState,
     live_objects: LiveObjects,
-    predicted: BTreeMap<ObjectRef, Value>,
+    predicted: BTreeMap<ObjectRef, Packed>,
 }
 
 impl Case {
@@ -43,7 +43,7 @@ impl Case {
             fields_hash: Some(owned_fields_hash(&as_applied, OWN_MANAGER)),
             ..created_entry("a")
         });
-        case.predicted.insert(config_map_ref("a"), as_applied);
+        case.predicted.insert(config_map_ref("a"), Packed::new(as_applied));
         case
     }
 
@@ -90,7 +90,7 @@ fn rule_13_objects_are_applied_only_over_observed_state() {
         &[config_map("a", json!({"x": "1"})), config_map("b", json!({}))],
         &[("a", Some(existing)), ("b", None)],
     );
-    case.predicted.insert(config_map_ref("a"), owned_config_map("a", "u1", json!({"x": "1"})));
+    case.predicted.insert(config_map_ref("a"), Packed::new(owned_config_map("a", "u1", json!({"x": "1"}))));
     let mut observe = Case { assignment: case.assignment.clone(), ..case };
     observe.assignment.spec.intent = Intent::Observe;
     let assessment = observe.assessment();
@@ -104,9 +104,9 @@ fn rule_13_objects_are_applied_only_over_observed_state() {
     case.assignment.spec.expected_hash = observed.snapshot;
     assert_eq!(case.next_step(), NextStep::Apply { drifted: false });
     // A change to an untracked field is ignored. A change to a tracked field is not.
-    case.live_objects.0[0].1.as_mut().unwrap().value["data"]["y"] = "1".into();
+    case.live_objects.0[0].1.as_mut().unwrap().value.edit(|value| value["data"]["y"] = "1".into());
     assert_eq!(case.next_step(), NextStep::Apply { drifted: false });
-    case.live_objects.0[0].1.as_mut().unwrap().value["data"]["x"] = "9".into();
+    case.live_objects.0[0].1.as_mut().unwrap().value.edit(|value| value["data"]["x"] = "9".into());
     assert_eq!(case.assessment().outcome, ReportOutcome::PreviousChanged);
     // The change is accepted if the apply has already started.
     case.state.start_change("desired", &case.assignment.spec.rollout.clone(), &[]);
@@ -133,9 +133,9 @@ fn rule_20_terminating_object_counts_as_missing() {
     let observe_live = |live: Option<Value>| {
         let mut case = Case::new(&[config_map("a", json!({"x": "1"}))], &[("a", live)]);
         case.assignment.spec.intent = Intent::Observe;
-        case.predicted.insert(config_map_ref("a"), existing.clone());
+        case.predicted.insert(config_map_ref("a"), Packed::new(existing.clone()));
         if let Some((_, Some(live))) = case.live_objects.0.first_mut() {
-            live.readiness = readiness::readiness(&live.value);
+            live.readiness = readiness::readiness(&live.value.unpack());
         }
         case.with_diff(|_, observed| (observed.capture_current(), observed.health().observation.healthy))
     };
@@ -289,8 +289,7 @@ fn rule_19_objects_are_scaled_to_zero_if_no_workload_has_replicas() {
         let mut case = Case::new(&objects, &[]);
         for value in objects {
             let object = crds::Manifest(value.clone()).object();
-            case.live_objects
-                .insert(&object, Some(LiveObject { value, readiness: Readiness::Ready, is_partial: false }));
+            case.live_objects.insert(&object, Some(LiveObject::new(value, Readiness::Ready)));
         }
         assert_eq!(case.with_diff(|_, diff| diff.health().observation.scaled_to_zero), expected, "{replicas:?}");
     }

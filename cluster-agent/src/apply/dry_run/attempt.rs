@@ -21,14 +21,14 @@ impl Applier {
         force: bool,
     ) -> Result<Value, cluster::Error> {
         let live = ctx.live_objects.value(&target.object);
-        let mut body = objects::body(&target.manifest, &ctx.assignment.spec.rollout.name, live);
+        let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live.as_ref());
         // Concurrent changes are irrelevant to a dry run.
         if let Some(metadata) = body.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.remove("resourceVersion");
         }
         // Until ownership is released, the rollout may own the replica count, and omitting it would remove it.
-        if let Some(replicas) = live.and_then(|live| target.preserved_replicas(live, &ctx.manager)) {
-            target.replicas.set(&mut body, replicas);
+        if let Some(replicas) = live.and_then(|live| target.preserved_replicas(&live, &ctx.manager).cloned()) {
+            target.replicas.set(&mut body, &replicas);
         }
         let options = ApplyOptions { force, dry_run: true };
         objects::apply(&self.client, (&target.object, kind), &body, &ctx.manager, options).await
@@ -43,9 +43,9 @@ impl Applier {
     ) -> Result<Option<Value>, Error> {
         // Each Pod gets a volume with a generated name, and no Pod field could be removed anyway.
         if target.object.kind == "Pod" {
-            return Ok(ctx.live_objects.value(&target.object).cloned());
+            return Ok(ctx.live_objects.value(&target.object));
         }
-        self.dry_run_copy(ctx, (&target.object, kind), &target.manifest).await
+        self.dry_run_copy(ctx, (&target.object, kind), target.manifest.unpack()).await
     }
 
     /// Returns the object that all of its managed fields would create from scratch.
@@ -66,7 +66,7 @@ impl Applier {
             return Ok(None);
         }
         let manifest = normalize::normalize_manifest(&objects::manifest(&target.object, &managed_fields.project(live)));
-        self.dry_run_copy(ctx, (&target.object, kind), &manifest).await
+        self.dry_run_copy(ctx, (&target.object, kind), manifest).await
     }
 
     /// Reconstructs managed fields from the last-applied annotation, for an object whose managed fields were cleared.
@@ -78,7 +78,7 @@ impl Applier {
     ) -> Result<Option<Value>, Error> {
         let Some(last_applied) = takeover::last_applied_if_unmanaged(live) else { return Ok(None) };
         let created =
-            self.dry_run_copy(ctx, (&target.object, kind), &normalize::normalize_manifest(&last_applied)).await?;
+            self.dry_run_copy(ctx, (&target.object, kind), normalize::normalize_manifest(&last_applied)).await?;
         Ok(created.map(|created| takeover::with_kubectl_owner(live, &created)))
     }
 
@@ -87,7 +87,7 @@ impl Applier {
         &self,
         ctx: &SyncContext<'_>,
         (object, kind): (&ObjectRef, &Kind),
-        manifest: &Value,
+        manifest: Value,
     ) -> Result<Option<Value>, Error> {
         let mut body = objects::body(manifest, &ctx.assignment.spec.rollout.name, None);
         let (name, changed_field) =

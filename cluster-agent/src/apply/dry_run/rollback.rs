@@ -5,7 +5,7 @@ use super::staged;
 use crate::apply::desired::{DesiredObject, rollback_targets};
 use crate::apply::errors::{SyncError, rejections};
 use crate::apply::{Applier, SyncContext};
-use crate::cluster::objects;
+use crate::cluster::{limits, objects};
 
 impl Applier {
     /// Dry-runs restoring every object in the snapshot. Returns the rejection message, if any.
@@ -14,7 +14,9 @@ impl Applier {
         let targets = snapshot.map(rollback_targets).unwrap_or_default();
         let mut rejected = Vec::new();
         for target in &targets {
-            let Err(sync_error) = self.dry_run_restore(ctx, target, &targets).await else { continue };
+            let Err(sync_error) = limits::hold_responses(self.dry_run_restore(ctx, target, &targets)).await else {
+                continue;
+            };
             match sync_error {
                 SyncError::Rejected(rejection) => rejected.push(rejection.to_string()),
                 sync_error @ SyncError::Failed(_) => return Err(sync_error),
@@ -31,18 +33,17 @@ impl Applier {
     ) -> Result<(), SyncError> {
         let object = &target.object;
         // A rollback recreates objects that were pruned or are otherwise missing.
-        let (Some(live), Some((set, fields))) = (ctx.live_objects.value(object), &target.fields) else { return Ok(()) };
+        let Some(live) = &ctx.live_objects.value(object) else { return Ok(()) };
         let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else { return Ok(()) };
-        let restored = set.restore_fields(live, fields);
+        let Some(restored) = target.patch(live) else { return Ok(()) };
         let also_rolls_back =
-            |other: &&DesiredObject| !other.is_in_sync(None, ctx.live_objects.value(&other.object), &ctx.manager);
+            |other: &DesiredObject| !other.is_in_sync(None, ctx.live_objects.get(&other.object), &ctx.manager);
         match objects::patch_object(&self.client, (object, &kind), (live, &restored), &ctx.manager, true).await {
             // The error comes from another object that would be rolled back too.
             Err(error)
                 if all_targets
                     .iter()
-                    .filter(also_rolls_back)
-                    .any(|other| staged::may_resolve(other, object, &error)) =>
+                    .any(|other| staged::may_resolve(other, object, &error) && also_rolls_back(other)) =>
             {
                 Ok(())
             }

@@ -1,6 +1,8 @@
 //! Resolves dependencies within a change, where an object is rejected only because another has not been applied yet. No
 //! I/O.
 
+use std::collections::BTreeSet;
+
 use crds::ObjectRef;
 use serde_json::Value;
 
@@ -32,33 +34,22 @@ const ADMISSION_KINDS: [(&str, &str); 8] = [
 
 /// Returns true if `target` is the CRD for `object`.
 pub(crate) fn is_crd_for(target: &DesiredObject, object: &ObjectRef) -> bool {
-    let string_at = |pointer: &str| target.manifest.pointer(pointer).and_then(Value::as_str);
+    // The API server requires the name to be PLURAL.GROUP.
     target.object.kind == "CustomResourceDefinition"
-        && string_at("/spec/group") == Some(object.group())
-        && string_at("/spec/names/kind") == Some(&object.kind)
+        && target.object.name.split_once('.').is_some_and(|(_, group)| group == object.group())
+        && target.declared_kinds.contains(&object.kind)
 }
 
 /// Returns true if `target` provides the kind of `object` indirectly, through an operator's template or an aggregated
 /// API server.
 pub(crate) fn provides_kind(target: &DesiredObject, object: &ObjectRef) -> bool {
     if target.object.kind == "APIService" {
-        let [group, version] = ["/spec/group", "/spec/version"].map(|path| target.manifest.pointer(path));
+        let manifest = target.manifest.unpack();
+        let [group, version] = ["/spec/group", "/spec/version"].map(|path| manifest.pointer(path));
         let served = [group, version].map(|part| part.and_then(Value::as_str).unwrap_or_default()).join("/");
         return served == object.api_version;
     }
-    !target.object.is_same(object) && declares_kind(&target.manifest, &object.kind)
-}
-
-/// Returns true if a manifest declares this kind in a `names` field, as CRDs and CRD templates do.
-fn declares_kind(manifest: &Value, kind: &str) -> bool {
-    match manifest {
-        Value::Array(elements) => elements.iter().any(|element| declares_kind(element, kind)),
-        Value::Object(fields) => fields.iter().any(|(name, value)| {
-            let is_named = name.to_lowercase().ends_with("names") && value["kind"] == kind;
-            is_named || declares_kind(value, kind)
-        }),
-        _ => false,
-    }
+    !target.object.is_same(object) && target.declared_kinds.contains(&object.kind)
 }
 
 /// The RBAC API group. RBAC objects are always applied in the first stage: a dependency may need them but does not
@@ -77,9 +68,10 @@ pub(crate) fn first_stage(desired_objects: &[DesiredObject], pending: &[PendingO
     let (mut stage_objects, mut remaining): (Vec<_>, Vec<_>) =
         desired_objects.iter().filter(|target| !is_pending(target)).cloned().partition(is_first);
     let mut visited = 0;
-    while let Some(manifest) = stage_objects.get(visited).map(|target| target.manifest.clone()) {
+    while let Some(manifest) = stage_objects.get(visited).map(|target| target.manifest.unpack()) {
+        let names = string_values(&manifest);
         let (referenced, others): (Vec<_>, Vec<_>) =
-            remaining.into_iter().partition(|other| mentions(&manifest, &other.object.name));
+            remaining.into_iter().partition(|other| names.contains(other.object.name.as_str()));
         stage_objects.extend(referenced);
         remaining = others;
         visited += 1;
@@ -87,20 +79,21 @@ pub(crate) fn first_stage(desired_objects: &[DesiredObject], pending: &[PendingO
     // Defer a policy binding whose parameter object is pending. Otherwise the API server would reject every object that
     // it matches.
     let is_deferred = |target: &DesiredObject| {
-        let parameter = target.manifest.pointer("/spec/paramRef/name").and_then(Value::as_str);
+        let manifest = target.manifest.unpack();
+        let parameter = manifest.pointer("/spec/paramRef/name").and_then(Value::as_str);
         parameter.is_some_and(|name| pending.iter().any(|entry| entry.object.name == name))
     };
     let undeferred: Vec<DesiredObject> = stage_objects.iter().filter(|target| !is_deferred(target)).cloned().collect();
     if undeferred.iter().any(|target| is_needed(&target.object)) { undeferred } else { stage_objects }
 }
 
-/// Returns true if `name` appears as a string value anywhere in the manifest.
-fn mentions(manifest: &Value, name: &str) -> bool {
+/// Returns all string values in a manifest.
+fn string_values(manifest: &Value) -> BTreeSet<&str> {
     match manifest {
-        Value::String(text) => text == name,
-        Value::Array(elements) => elements.iter().any(|element| mentions(element, name)),
-        Value::Object(fields) => fields.values().any(|value| mentions(value, name)),
-        _ => false,
+        Value::String(text) => [text.as_str()].into(),
+        Value::Array(elements) => elements.iter().flat_map(string_values).collect(),
+        Value::Object(fields) => fields.values().flat_map(string_values).collect(),
+        _ => BTreeSet::new(),
     }
 }
 
@@ -132,7 +125,8 @@ pub(crate) fn may_resolve(other: &DesiredObject, object: &ObjectRef, error: &Err
 ///
 /// Other admission objects are unrelated, and applying a new one early would activate it before its dependencies.
 fn is_named_in_rejection(rule: &DesiredObject, message: &str) -> bool {
-    let hooks = rule.manifest["webhooks"].as_array().into_iter().flatten().filter_map(|hook| hook["name"].as_str());
+    let manifest = rule.manifest.unpack();
+    let hooks = manifest["webhooks"].as_array().into_iter().flatten().filter_map(|hook| hook["name"].as_str());
     let mut candidates = hooks.chain([rule.object.name.as_str()]);
     ["LimitRange", "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"].contains(&rule.object.kind.as_str())
         || candidates.any(|name| message.contains(name))
@@ -165,6 +159,12 @@ mod tests {
     use crate::cluster::api_error;
     use crate::testing::objects::config_map_ref;
 
+    fn set(target: &mut DesiredObject, field: &str, value: Value) {
+        let mut manifest = target.manifest.unpack();
+        manifest[field] = value;
+        *target = DesiredObject::from_manifest(&crds::Manifest(manifest));
+    }
+
     fn target(api_version: &str, kind: &str, name: &str) -> DesiredObject {
         let manifest = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}});
         DesiredObject::from_manifest(&crds::Manifest(manifest))
@@ -180,7 +180,7 @@ mod tests {
         let quota = "pods \"a\" is forbidden: exceeded quota: small, requested: pods=1, used: pods=1, limited: pods=1";
         let policy = "configmaps \"a\" is forbidden: ValidatingAdmissionPolicy 'p' with binding 'b' denied request: no";
         let mut hook = target("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "rules");
-        hook.manifest["webhooks"] = json!([{"name": "images.example.com"}]);
+        set(&mut hook, "webhooks", json!([{"name": "images.example.com"}]));
         let immutable = "Job.batch \"a\" is invalid: spec.template: Invalid value: {}: field is immutable";
         for (other, error, expected) in [
             (target("scheduling.k8s.io/v1", "PriorityClass", "slow"), api_error(403, class), true),
@@ -243,7 +243,7 @@ mod tests {
                        plant.example.com/v1, Kind=Valve failed: Post \"https://operator.plant.svc:443/convert?timeout=30s\": \
                        service \"operator\" not found";
         let mut crd = target("apiextensions.k8s.io/v1", "CustomResourceDefinition", "valves.plant.example.com");
-        crd.manifest["spec"] = json!({"group": "plant.example.com", "names": {"kind": "Valve"}});
+        set(&mut crd, "spec", json!({"group": "plant.example.com", "names": {"kind": "Valve"}}));
         let mut service = target("v1", "Service", "operator");
         service.object.namespace = "plant".to_owned();
         let hook = target("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "rules");
@@ -255,8 +255,11 @@ mod tests {
     #[test]
     fn policy_binding_is_applied_after_its_parameters() {
         let mut binding = target("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", "limits");
-        binding.manifest["spec"] =
-            json!({"policyName": "limits", "paramRef": {"namespace": "shop", "name": "limits-4"}});
+        set(
+            &mut binding,
+            "spec",
+            json!({"policyName": "limits", "paramRef": {"namespace": "shop", "name": "limits-4"}}),
+        );
         let all = [
             binding,
             target("apps/v1", "Deployment", "web"),
@@ -285,18 +288,18 @@ mod tests {
             ..config_map_ref("all")
         };
         let mut template = target("templates.example.com/v1", "ConstraintTemplate", "neededlabels");
-        template.manifest["spec"] = json!({"crd": {"spec": {"names": {"kind": "NeededLabels"}}}});
+        set(&mut template, "spec", json!({"crd": {"spec": {"names": {"kind": "NeededLabels"}}}}));
         let mut served = target("apiregistration.k8s.io/v1", "APIService", "v1.constraints.example.com");
-        served.manifest["spec"] = json!({"group": "constraints.example.com", "version": "v1"});
+        set(&mut served, "spec", json!({"group": "constraints.example.com", "version": "v1"}));
         let mut scaler = target("autoscaling/v2", "HorizontalPodAutoscaler", "web");
-        scaler.manifest["spec"] = json!({"scaleTargetRef": {"kind": "NeededLabels", "name": "all"}});
+        set(&mut scaler, "spec", json!({"scaleTargetRef": {"kind": "NeededLabels", "name": "all"}}));
         assert_eq!([template, served, scaler].map(|other| provides_kind(&other, &labels)), [true, true, false]);
     }
 
     #[test]
     fn unknown_field_depends_on_crd_update() {
         let mut crd = target("apiextensions.k8s.io/v1", "CustomResourceDefinition", "valves.plant.example.com");
-        crd.manifest["spec"] = json!({"group": "plant.example.com", "names": {"kind": "Valve"}});
+        set(&mut crd, "spec", json!({"group": "plant.example.com", "names": {"kind": "Valve"}}));
         let error = api_error(
             500,
             "failed to create typed patch object (shop/main; plant.example.com/v1, Kind=Valve): .spec.mode: \

@@ -8,6 +8,7 @@ use crate::apply::errors::Error;
 use crate::apply::snapshot::{ManifestState, SavedObject};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
+use crate::common::packed::Packed;
 
 impl Applier {
     /// Returns the state that the assignment inherits, unless `own` already has the snapshot or the snapshot is lost.
@@ -65,8 +66,7 @@ impl SyncContext<'_> {
             return self.diff().is_object_in_sync(target);
         };
         let adoption = self.dry_runs.adoptions.get(&target.object);
-        let mut removed = adoption.map(|adoption| adoption.stale_fields.clone()).unwrap_or_default();
-        removed.remove(&["metadata"]);
-        removed.is_empty() && current.fields == Some(current.set.project(predicted))
+        adoption.is_none_or(|adoption| !adoption.removes_content)
+            && current.fields == Some(Packed::new(current.set.unpack().project(&predicted.unpack())))
     }
 }

@@ -14,7 +14,7 @@ use crate::apply::{Applier, MAX_CONCURRENCY, UnreadableObject};
 use crate::cluster::assignment::{Assignment, FinishedJob};
 use crate::cluster::chunks::Head;
 use crate::cluster::watch_scopes::{WatchRegistry, WatchScope};
-use crate::cluster::{self, objects};
+use crate::cluster::{self, limits, objects};
 use crate::health::live_objects::{LiveObject, LiveObjects};
 
 /// The stored state and live objects of a rollout, as read for one reconcile.
@@ -84,7 +84,8 @@ impl Applier {
             return Ok(RolloutObjects { rejection: Some(Rejection::Invalid(message)), ..rollout_objects });
         };
         let mut scopes = BTreeSet::new();
-        let reads: Vec<_> = objects.iter().map(|object| self.read_object(assignment, object)).collect();
+        let reads: Vec<_> =
+            objects.iter().map(|object| limits::hold_packed(self.read_object(assignment, object))).collect();
         let mut reads = stream::iter(reads).buffered(MAX_CONCURRENCY);
         for object in &objects {
             match reads.next().await.unwrap_or(Ok((None, None))) {
@@ -116,7 +117,7 @@ impl Applier {
         let was_read = |item: &&ObjectRef| objects.iter().any(|other| other.is_same(item));
         for object in rollout_objects.stored.state.retained.iter().filter(|item| !was_read(item)) {
             // Retained objects are only listed in messages, so it is safe to skip those the agent may no longer read.
-            match self.read_object(assignment, object).await {
+            match limits::hold_packed(self.read_object(assignment, object)).await {
                 Ok((scope, live)) => {
                     scopes.extend(scope);
                     rollout_objects.live_objects.insert(object, live);

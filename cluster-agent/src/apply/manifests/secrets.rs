@@ -16,7 +16,7 @@ impl Applier {
             if !object.is_secret() {
                 continue;
             }
-            let body = objects::body(&target.manifest, &ctx.assignment.spec.rollout.name, None);
+            let body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, None);
             let exists = match secrets::create(&self.client, &body, &ctx.manager, true).await {
                 Ok(creation) => creation == Creation::AlreadyExists,
                 Err(error) if error.is_not_found() => false,
@@ -25,7 +25,7 @@ impl Applier {
                 Err(_) => ctx.stored.state.entry(object).is_some_and(|entry| entry.uid.is_some()),
             };
             let value = objects::manifest(object, &json!({}));
-            let live = LiveObject { value, readiness: Readiness::Unchecked, is_partial: false };
+            let live = LiveObject::new(value, Readiness::Unchecked);
             ctx.live_objects.insert(object, exists.then_some(live));
         }
     }

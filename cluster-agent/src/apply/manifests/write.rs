@@ -12,12 +12,13 @@ use crate::apply::field_set::FieldSet;
 use crate::apply::snapshot::{InventoryEntry, SavedObject, id, is_creator, uid};
 use crate::apply::state_machine::{LiveState as _, apply_result_label, is_outcome_final};
 use crate::apply::{ATTEMPT_LIMIT, Applier, SyncContext};
-use crate::cluster;
 use crate::cluster::discovery::Kind;
 use crate::cluster::objects::{self, ApplyOptions, is_terminating};
+use crate::cluster::{self, limits};
 use crate::common::clock::now;
+use crate::common::packed::Packed;
 use crate::health::live_objects::LiveObject;
-use crate::health::readiness;
+use crate::health::readiness::{self, Readiness};
 
 /// Time for new CRDs, policies and quotas to take effect in the API server, in milliseconds. Usually it takes a second.
 const PROPAGATION_MILLIS: i64 = 15_000;
@@ -75,18 +76,21 @@ impl Applier {
             let object = &target.object;
             let managed_fields =
                 ctx.dry_runs.adoptions.get_mut(object).and_then(|adoption| adoption.managed_fields.take());
-            let (Some(managed_fields), Some(live)) = (managed_fields, ctx.live_objects.value(object)) else { continue };
+            let Some(managed_fields) = managed_fields else { continue };
+            let Some(live) = ctx.live_objects.value(object) else { continue };
             let Some(kind) = self.find_allowed_kind(object).await? else { continue };
             self.check_fence(ctx.assignment).await?;
             let mut patched = live.clone();
-            patched["metadata"]["managedFields"] = managed_fields.into();
-            let change = objects::patch_object(&self.client, (object, &kind), (live, &patched), &ctx.manager, false);
-            if let Some(changed) = self.with_lease(change).await.map_err(|error| SyncError::classify(object, error))? {
+            patched["metadata"]["managedFields"] = managed_fields.unpack();
+            let change = objects::patch_object(&self.client, (object, &kind), (&live, &patched), &ctx.manager, false);
+            let changed = limits::hold_packed(self.with_lease(change)).await;
+            drop((live, patched));
+            if let Some(changed) = changed.map_err(|error| SyncError::classify(object, error))? {
                 let live = self.inspector.assess_object(changed, &kind).await?;
                 ctx.live_objects.insert(object, Some(live));
             }
-            match self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target)).await {
-                Ok(predicted) => drop(ctx.dry_runs.predicted.insert(object.clone(), predicted)),
+            match limits::hold_packed(self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target))).await {
+                Ok(predicted) => drop(ctx.dry_runs.predicted.insert(object.clone(), Packed::new(predicted))),
                 Err(error) if !ctx.find_dependencies(object, &error).is_empty() => {}
                 Err(error) => match SyncError::classify(object, error.into()) {
                     SyncError::Rejected(rejection) => rejected.push(rejection.to_string()),
@@ -121,7 +125,7 @@ impl Applier {
         state.retained.retain(|object| live_objects.get(object).is_some());
         if !ctx.desired.is_rollback {
             let is_owned = |(_, live): &(_, Option<LiveObject>)| {
-                live.as_ref().is_some_and(|live| FieldSet::applied_by(&ctx.manager, &live.value).is_some())
+                live.as_ref().is_some_and(|live| FieldSet::applied_by(&ctx.manager, &live.value.unpack()).is_some())
             };
             let has_applied_before = !state.inventory.is_empty() || live_objects.0.iter().any(is_owned);
             state.save_snapshot(ctx.assignment.snapshot_id(), (live_hash, &current), has_applied_before);
@@ -186,7 +190,7 @@ impl Applier {
         target: &DesiredObject,
     ) -> Result<Option<String>, SyncError> {
         let object = &target.object;
-        if ctx.live_objects.value(object).is_some_and(is_terminating) {
+        if ctx.live_objects.get(object).is_some_and(|live| live.is_terminating) {
             return Ok(Some(format!("waiting for terminating {object} to be deleted")));
         }
         if let Some(wait_reason) = check_crd_established(ctx, object) {
@@ -195,15 +199,20 @@ impl Applier {
         let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else {
             return Ok(Some(format!("waiting for the API server to serve kind {} of {object}", object.kind)));
         };
-        let (before, applied) =
-            self.write_with_retry(ctx, target, &kind).await.map_err(|error| SyncError::classify(object, error))?;
+        let (before, applied) = limits::hold_packed(self.write_with_retry(ctx, target, &kind))
+            .await
+            .map_err(|error| SyncError::classify(object, error))?;
         if let Some(before) = before.filter(|_| !ctx.desired.is_rollback) {
             let altered = FieldSet::difference(&before, &applied);
             ctx.stored.state.extend_snapshot(&SavedObject::capture(object, Some(&before), altered, false));
         }
-        let record = inventory_entry(ctx, target, &applied);
+        let is_new = ctx.live_objects.get(object).is_none() && is_creator(&ctx.manager, &applied);
+        // The entry is recorded even if the assessment fails.
+        let written = LiveObject::new(applied, Readiness::Unchecked);
+        let record = inventory_entry(ctx, target, &written, is_new);
         ctx.stored.state.upsert_entry(record);
-        let live = self.inspector.assess_object(applied, &kind).await?;
+        let assessed = limits::hold_responses(self.inspector.assess_object(written.value.unpack(), &kind)).await?;
+        let live = LiveObject { readiness: assessed.readiness, is_partial: assessed.is_partial, ..written };
         ctx.live_objects.insert(object, Some(live));
         Ok(None)
     }
@@ -217,7 +226,7 @@ impl Applier {
         kind: &Kind,
     ) -> Result<(Option<Value>, Value), Error> {
         let object = &target.object;
-        let mut live = ctx.live_objects.value(object).cloned();
+        let mut live = ctx.live_objects.value(object);
         // A create has no precondition. Avoid merging into an object that was created since the reconcile started.
         if live.is_none() && objects::read(&self.client, object, kind).await?.is_some() {
             return Err(Error::ObjectChanged(object.to_string()));
@@ -248,13 +257,14 @@ impl Applier {
         live: Option<&Value>,
     ) -> Result<Value, cluster::Error> {
         let object = &target.object;
-        if let (Some((set, before)), Some(live)) = (&target.fields, live) {
-            let patched = set.restore_fields(live, before);
+        if let Some(live) = live
+            && let Some(patched) = target.patch(live)
+        {
             let changed =
                 objects::patch_object(&self.client, (object, kind), (live, &patched), &ctx.manager, false).await?;
             return Ok(changed.unwrap_or_else(|| live.clone()));
         }
-        let mut body = objects::body(&target.manifest, &ctx.assignment.spec.rollout.name, live);
+        let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live);
         if let (None, Some(replicas)) = (live, &target.recreate_replicas) {
             target.replicas.set(&mut body, replicas);
         }
@@ -283,24 +293,31 @@ impl SyncContext<'_> {
     }
 }
 
-/// Builds the inventory entry for an applied object.
-fn inventory_entry(ctx: &SyncContext<'_>, target: &DesiredObject, applied: &Value) -> InventoryEntry {
+/// Builds the inventory entry for an applied object. `is_new` is true if the apply created it.
+fn inventory_entry(
+    ctx: &SyncContext<'_>,
+    target: &DesiredObject,
+    applied: &LiveObject,
+    is_new: bool,
+) -> InventoryEntry {
     let (object, manager) = (&target.object, ctx.manager.as_str());
     let previous =
-        ctx.stored.state.entry(object).filter(|existing| existing.uid.as_deref() == Some(uid(applied).as_str()));
-    let is_new = ctx.live_objects.get(object).is_none() && is_creator(manager, applied);
+        ctx.stored.state.entry(object).filter(|existing| existing.uid.as_deref() == Some(applied.uid.as_str()));
     InventoryEntry {
         object: object.clone(),
-        uid: Some(uid(applied)),
+        uid: Some(applied.uid.clone()),
         created: is_new || previous.is_some_and(|existing| existing.created),
         manifest_hash: Some(target.manifest_hash.clone()),
-        fields_hash: Some(target.fields_hash(applied, manager)),
+        fields_hash: Some(target.compare(applied, manager).fields_hash),
     }
 }
 
 /// Returns a wait reason if the object's CRD is part of this rollout and not established yet.
 fn check_crd_established(ctx: &SyncContext<'_>, object: &ObjectRef) -> Option<String> {
     let crd = &ctx.desired.objects.iter().find(|target| staged::is_crd_for(target, object))?.object;
-    let is_served = ctx.live_objects.value(crd).is_some_and(readiness::is_established);
+    let is_served = ctx
+        .live_objects
+        .get(crd)
+        .is_some_and(|live| live.readiness == Readiness::Ready || readiness::is_established(&live.value.unpack()));
     (!is_served).then(|| format!("waiting for {crd} to be established"))
 }

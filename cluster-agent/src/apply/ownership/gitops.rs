@@ -26,7 +26,7 @@ impl Applier {
     }
 
     async fn check_patch_gitops(&self, ctx: &SyncContext<'_>, target: &DesiredObject) -> Option<String> {
-        let (live, (set, _)) = (ctx.live_objects.value(&target.object)?, target.fields.as_ref()?);
+        let (live, (set, _)) = (&ctx.live_objects.value(&target.object)?, target.unpack_fields()?);
         let owner = GitOpsOwner::from_metadata(&ObjectMeta::deserialize(live.get("metadata")?).ok()?)?;
         let fields = set.paths();
         let paths: Vec<String> = fields.iter().filter_map(|path| json_pointer(path, live)).collect();

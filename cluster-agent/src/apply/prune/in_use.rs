@@ -208,7 +208,7 @@ mod tests {
         let binding = |account: &str, role: &str| {
             let value = json!({"subjects": [{"kind": "ServiceAccount", "name": account, "namespace": "shop"}],
                 "roleRef": {"apiGroup": RBAC_GROUP, "kind": "Role", "name": role}});
-            Some(LiveObject { value, readiness: Readiness::Unchecked, is_partial: false })
+            Some(LiveObject::new(value, Readiness::Unchecked))
         };
         let bindings = [rbac_ref("RoleBinding", "old"), rbac_ref("RoleBinding", "other")];
         let live_objects =

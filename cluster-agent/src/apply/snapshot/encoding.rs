@@ -5,9 +5,11 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 
-use super::ManifestState;
+use super::{ManifestState, SavedObject};
+use crate::apply::field_set::FieldSet;
 use crate::cluster::chunks;
 use crate::cluster::limits::{self, MIB};
+use crate::common::packed::Packed;
 
 /// The maximum length of all lines. Field sets can make a snapshot three times as long as its 8 MiB of objects, and the
 /// objects of superseded revisions add to that.
@@ -33,27 +35,23 @@ pub(super) fn decompress(bytes: &[u8]) -> io::Result<ManifestState> {
     if let Some(snapshot) = &mut state.snapshot {
         // A reconcile rejects a state with more objects.
         for line in lines.take(super::MAX_REFERENCES + 1) {
-            snapshot.objects.push(limits::parse_embedded(&line?)?);
+            let mut saved: SavedObject = limits::parse_embedded(&line?)?;
+            // This value stays parsed, so it must be small.
+            saved.replicas.take_if(|replicas| replicas.is_object() || replicas.is_array());
+            snapshot.objects.push(saved);
         }
     }
     Ok(state)
 }
 
-/// Returns the length of a state as JSON, without building the text.
+/// Returns the approximate length of a state as JSON, without unpacking its objects.
 pub(super) fn json_len(state: &ManifestState) -> usize {
-    struct Counter(usize);
-
-    impl io::Write for Counter {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
+    let (mut state, mut packed) = (state.clone(), 0);
+    let empty = Packed::new(FieldSet::default());
+    for saved in state.snapshot.iter_mut().flat_map(|snapshot| &mut snapshot.objects) {
+        packed += std::mem::replace(&mut saved.set, empty.clone()).json_len();
+        packed += saved.fields.take().map_or(0, |fields| fields.json_len());
     }
-
-    let mut counter = Counter(0);
-    serde_json::to_writer(&mut counter, state).map_or(usize::MAX, |()| counter.0)
+    // Serializing plain data cannot fail.
+    packed + serde_json::to_string(&state).unwrap_or_default().len()
 }

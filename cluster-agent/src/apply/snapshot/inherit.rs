@@ -27,10 +27,10 @@ impl ManifestState {
 
     /// Drops the objects that someone has changed since the deleted rollout applied them. Their live state is their
     /// previous state. `live` returns `None` for an object that could not be read, which is kept.
-    pub fn forget_changed<'a>(&mut self, live: impl Fn(&ObjectRef) -> Option<Option<&'a Value>>) {
+    pub fn forget_changed(&mut self, live: impl Fn(&ObjectRef) -> Option<Option<Value>>) {
         let saved = self.snapshot.iter().flat_map(|snapshot| &snapshot.objects);
         let is_changed = |saved: &&SavedObject| {
-            live(&saved.object).is_some_and(|live| !is_as_left(saved, self.entry(&saved.object), live))
+            live(&saved.object).is_some_and(|live| !is_as_left(saved, self.entry(&saved.object), live.as_ref()))
         };
         let changed: Vec<ObjectRef> = saved.filter(is_changed).map(|saved| saved.object.clone()).collect();
         self.forget_unlisted(|object| changed.contains(object));
@@ -56,10 +56,10 @@ fn is_as_left(saved: &SavedObject, entry: Option<&InventoryEntry>, live: Option<
         return false;
     }
     let Some(before) = &saved.fields else { return entry.created && !is_edited(live) };
-    let mut set = saved.set.clone();
+    let mut set = saved.set.unpack();
     // Scaling does not change what the member runs.
     set.remove(&["spec", "replicas"]);
-    let restored = set.changed_paths(&set.project(before), &set.project(live));
+    let restored = set.changed_paths(&set.project(&before.unpack()), &set.project(live));
     restored.iter().all(|path| is_owned_by_rollout(live, path) || owner_of(live, path, "").is_none())
 }
 
@@ -113,7 +113,7 @@ mod tests {
             ("pruned, then created by someone else", Some(&old), false, Some(&replaced), false),
         ] {
             let mut state = state(before, is_in_inventory.then(|| created_entry("a")), "shop");
-            state.forget_changed(|_| Some(now));
+            state.forget_changed(|_| Some(now.cloned()));
             assert_eq!(state.objects().next().is_some(), is_inherited, "{case}");
         }
     }

@@ -4,7 +4,9 @@ use crds::AssignedRollout;
 use serde_json::json;
 
 use super::*;
-use crate::testing::objects::{OWN_MANAGER, config_map_ref, created_entry, live, managed_entry, owned_config_map};
+use crate::testing::objects::{
+    OWN_MANAGER, config_map_ref, created_entry, live, managed_entry, owned_config_map, ready,
+};
 
 fn set(keys: &[&str]) -> FieldSet {
     FieldSet::applied_by(OWN_MANAGER, &live("a", "u", json!({}), vec![managed_entry(OWN_MANAGER, "Apply", 1, keys)]))
@@ -50,7 +52,8 @@ fn rule_13_snapshot_keeps_first_values_and_adds_new_fields() {
     let current = [saved("a", Some(&a), &["x", "y", "z"]), saved("b", Some(&b), &["x"]), saved("c", Some(&c), &["x"])];
     state.save_snapshot(Some("before"), (id(&current), &current), true);
     let snapshot = state.snapshot("before").unwrap();
-    let fields: Vec<Option<Value>> = snapshot.objects.iter().map(|saved| saved.fields.clone()).collect();
+    let fields: Vec<Option<Value>> =
+        snapshot.objects.iter().map(|saved| saved.fields.as_ref().map(Packed::unpack)).collect();
     let data = |data: Value| Some(json!({ "data": data }));
     // "y" was absent before and stays absent in the snapshot.
     assert_eq!(fields, [data(json!({"x": "old", "z": "as it was"})), None, data(json!({"x": "1"}))]);
@@ -129,13 +132,15 @@ fn rule_20_recovery_marks_created_only_if_first_writer() {
     for (managed, uid, created) in rows {
         let live = live("a", "u1", json!({}), managed);
         let mut state = ManifestState { inventory: vec![entry(None)], ..ManifestState::default() };
+        let live = ready(&live);
         state.recover_inventory(OWN_MANAGER, |_| Some(&live));
-        assert_eq!((state.inventory[0].uid.as_deref(), state.inventory[0].created), (uid, created), "{live}");
+        assert_eq!((state.inventory[0].uid.as_deref(), state.inventory[0].created), (uid, created), "{live:?}");
     }
     // An object recreated after deletion is recovered. An already recorded one is unchanged.
     for (recorded_uid, created) in [("another", true), ("u1", false)] {
         let live = live("a", "u1", json!({}), vec![own_entry()]);
         let mut state = ManifestState { inventory: vec![entry(Some(recorded_uid))], ..ManifestState::default() };
+        let live = ready(&live);
         state.recover_inventory(OWN_MANAGER, |_| Some(&live));
         assert_eq!(state.inventory, [InventoryEntry { created, ..entry(Some("u1")) }]);
     }

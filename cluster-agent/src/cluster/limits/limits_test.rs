@@ -158,3 +158,20 @@ async fn large_cluster_on_fake_api_server_is_within_the_limits() {
     hold_responses_in(&budget, get(&client)).await.unwrap();
     assert_eq!(budget.violation(), None);
 }
+
+#[tokio::test]
+async fn packed_steps_count_as_text_until_the_operation_ends() {
+    let response = config_map("a", &format!("[{}0]", "0,".repeat(4_000)));
+    let (length, budget) = (response.len(), Budget::new(MIB));
+    let client = fake_api_server(move |_| (200, response.clone().into()));
+    let operation = async {
+        let mut steps = 0;
+        while hold_packed(get(&client)).await.is_ok() {
+            steps += 1;
+            assert_eq!(budget.used.load(Ordering::Relaxed), steps * length);
+        }
+        assert!(steps > 10, "only two parsed responses would fit");
+    };
+    budget.enter(async { hold_responses(operation).await }).await;
+    assert_eq!(budget.used.load(Ordering::Relaxed), 0);
+}

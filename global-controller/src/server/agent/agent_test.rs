@@ -16,7 +16,7 @@ use crate::common::records::{EnrollmentRecord, put};
 use crate::ha::heartbeats::MAX_HEARTBEATS;
 use crate::server::agent::rate_limit::WriteKind;
 use crate::testing::environment::with_timeout;
-use crate::testing::objects::set;
+use crate::testing::objects::{assignment_spec, set};
 use crate::testing::replica::TestReplica;
 use crate::testing::requests::TestRequest;
 
@@ -215,4 +215,23 @@ async fn rule_53_only_the_bound_cluster_is_served_or_believed() {
         replica.catch_up().await;
         assert_eq!(replica.stored_value(&keys::sighting("m1")).await.unwrap()["clusterID"], seen);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_can_request_only_the_bundle_of_its_current_assignment() {
+    let mut spec = set(assignment_spec("m1", "r", "u"), "intent", "Apply");
+    (spec["workload"], spec["manifests"]) = (Value::Null, json!({"hash": "h", "bundled": true, "overrides": [1]}));
+    let replica = TestReplica::with_records(vec![put(keys::assignment("m1", "r"), &spec).unwrap()]).await;
+    let own = json!({"member": "m1", "rollout": "r", "revision": spec["revision"], "overrides": [1]});
+    for (peer, request, status, message) in [
+        ("m1", own.clone(), 503, "not stored"),
+        ("m2", own.clone(), 403, "certificate"),
+        ("m2", set(own.clone(), "member", "m2"), 503, "not currently assigned"),
+        ("m1", set(own.clone(), "revision", "other"), 503, "not currently assigned"),
+        ("m1", set(own.clone(), "overrides", vec![0]), 503, "not currently assigned"),
+    ] {
+        let routes = replica.routes(Role::Member, peer);
+        TestRequest::post("/v1/bundles", &request).send(&routes).await.assert_contains(status, message);
+    }
+    replica.close().await;
 }

@@ -71,7 +71,7 @@ pub(super) fn alternate_name(name: &str) -> String {
 
 /// Builds the object to create for a hook.
 pub(super) fn creation_body(hook: &DesiredHook, name: &str, rollout: &str, token: &str) -> Value {
-    let mut body = objects::body(&hook.target.manifest, rollout, None);
+    let mut body = objects::body(hook.target.manifest.unpack(), rollout, None);
     body["metadata"]["name"] = name.into();
     body["metadata"]["annotations"][TOKEN_ANNOTATION] = token.into();
     if let Some(ttl) = body.pointer_mut(TTL_POINTER).filter(|_| is_job(&hook.target.object))
@@ -88,7 +88,7 @@ pub(super) fn creation_body(hook: &DesiredHook, name: &str, rollout: &str, token
 pub(super) fn first_event(desired: &DesiredObjects, live_objects: &LiveObjects) -> HookEvent {
     let objects = || desired.objects.iter().map(|target| &target.object).chain(&desired.to_prune);
     let counts_all = !objects().any(order::may_delete);
-    let exists = |object: &ObjectRef| live_objects.value(object).is_some_and(|live| !is_terminating(live));
+    let exists = |object: &ObjectRef| live_objects.get(object).is_some_and(|live| !live.is_terminating);
     if objects().filter(|object| counts_all || order::may_delete(object)).any(exists) {
         HookEvent::PreUpgrade
     } else {

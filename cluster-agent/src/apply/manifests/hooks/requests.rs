@@ -103,7 +103,7 @@ impl Applier {
         let live = self.inspector.assess_object(live, &kind).await?;
         let detail = live.readiness.message().unwrap_or("running").trim_start_matches("failed: ").to_owned();
         // A Pod can be ready, or in a crash loop, without having finished.
-        Ok(match (is_job(object), &live.readiness, string_at(&live.value, "/status/phase")) {
+        Ok(match (is_job(object), &live.readiness, string_at(&live.value.unpack(), "/status/phase")) {
             (true, Readiness::Ready, _) | (false, _, "Succeeded") => HookState::Succeeded,
             (true, Readiness::Failed(_), _) | (false, _, "Failed") => HookState::Failed(detail),
             _ => HookState::Waiting(detail),
@@ -127,7 +127,9 @@ impl Applier {
             return self.with_lease(objects::delete(&self.client, &object, &kind, &started.uid)).await;
         }
         let mut next = live.clone();
-        if let Some((ttl, desired)) = next.pointer_mut(TTL_POINTER).zip(hook.target.manifest.pointer(TTL_POINTER)) {
+        if let Some((ttl, desired)) =
+            next.pointer_mut(TTL_POINTER).zip(hook.target.manifest.unpack().pointer(TTL_POINTER))
+        {
             ttl.clone_from(desired);
         }
         let patch = objects::patch_object(&self.client, (&object, &kind), (&live, &next), UPDATE_MANAGER, false);
@@ -163,7 +165,7 @@ impl Applier {
             Some((live, Existing::Update)) => {
                 // Helm itself would replace what an earlier run of the hook left.
                 let options = ApplyOptions { force: ctx.is_forced() || Hook::parse(live).is_some(), dry_run };
-                let body = objects::body(&hook.target.manifest, rollout, Some(live));
+                let body = objects::body(hook.target.manifest.unpack(), rollout, Some(live));
                 objects::apply(&self.client, (&slot.object, &slot.kind), &body, UPDATE_MANAGER, options).await
             }
             _ => {
