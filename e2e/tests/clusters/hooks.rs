@@ -247,7 +247,9 @@ fn chart(tag: &str) -> Vec<Value> {
         job("verify", "post-upgrade", tag),
     ];
     if tag == "v1" {
-        objects[0]["spec"]["template"]["spec"]["containers"][0]["env"] = json!([{"name": "LEGACY", "value": "1"}]);
+        // The API server adds a default to this atomic field, which makes the same manifest conflict.
+        objects[0]["spec"]["template"]["spec"]["containers"][0]["env"] =
+            json!([{"name": "LEGACY", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]);
         objects.push(annotate(config("kept", tag), "helm.sh/resource-policy", "keep"));
     }
     objects

@@ -12,6 +12,7 @@ use crate::apply::field_set::path::FieldPath;
 use crate::apply::field_set::{
     Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
 };
+use crate::cluster::FieldConflict;
 use crate::cluster::limits::parse_embedded;
 use crate::cluster::scale::ReplicasPath;
 
@@ -225,6 +226,17 @@ fn exclude_namespace_protection(set: &mut FieldSet, live: &Value) {
         for (key, _) in NO_PRUNE_ANNOTATIONS {
             set.remove(&["metadata", "annotations", key]);
         }
+    }
+}
+
+/// Drops the conflicts with Helm over fields that a forced apply, whose result is `predicted`, leaves unchanged.
+///
+/// The API server compares values before it defaults and normalizes them. The manifest that Helm applied therefore
+/// conflicts with Helm over a `fieldRef` without `apiVersion`, or over the quantity `1000m`.
+pub(crate) fn drop_unchanged_helm_conflicts(conflicts: &mut Vec<FieldConflict>, live: &Value, predicted: &Value) {
+    let paths = managed_entries(live).filter(|entry| is_helm(entry)).flat_map(|entry| entry_fields(entry).paths());
+    for path in paths.filter(|path| path.find(live) == path.find(predicted)) {
+        conflicts.retain(|conflict| conflict.manager != HELM || conflict.field != path.to_string());
     }
 }
 
