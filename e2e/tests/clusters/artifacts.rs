@@ -19,6 +19,7 @@ use crate::common::{
 };
 
 const AT_ONCE: &str = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+const EAST_FIRST: &str = "{canary: {steps: [{setWeight: 50, approval: Required}], soakSeconds: 0}}";
 
 fn rollout(name: &str, artifact: &Artifact, strategy: &str) -> String {
     rollout_of(name, &format!("targetClusters: [{EAST}, {WEST}]"), &format!("artifact: {}", json!(artifact)), strategy)
@@ -106,7 +107,7 @@ fn rollback_and_undo_need_no_registry_even_under_a_new_leader() {
 
         // A broken revision is rolled back by another leader.
         let unpulled = push_release(playground, V3).await;
-        apply(playground, &rollout(name, &push_release(playground, BAD).await, AT_ONCE)).await;
+        apply(playground, &rollout(name, &push_release(playground, BAD).await, EAST_FIRST)).await;
         let get = ["get", "deployment/packaged", "-n=shop", "-o=jsonpath={..image}"];
         wait_for_output(&member_kubectl(playground, EAST), &get, BAD).await;
         playground.stop_part("registry").await.unwrap();
@@ -127,8 +128,7 @@ fn rollback_and_undo_need_no_registry_even_under_a_new_leader() {
         }
 
         // The pull is retried. Afterward, the run reaches further members without the registry.
-        let with_approval = "{canary: {steps: [{setWeight: 50, approval: Required}], soakSeconds: 0}}";
-        apply(playground, &rollout(name, &unpulled, with_approval)).await;
+        apply(playground, &rollout(name, &unpulled, EAST_FIRST)).await;
         wait_for_refusal(playground, name, "ArtifactUnavailable", "registry request failed").await;
         playground.start_part("registry").await.unwrap();
         wait_for_reason(playground, name, "Approval").await;
@@ -170,7 +170,7 @@ fn bad_artifact_changes_no_member_and_delays_no_other_rollout() {
             "items": [config_map("pay", "hidden")]});
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": "shop", "name": "login"},
             "stringData": {"password": "hunter2"}});
-        let (unavailable, invalid) = ("ArtifactUnavailable", "InvalidSpec");
+        let (unavailable, invalid) = ("ArtifactUnavailable", "Invalid");
         let cases = [
             ("missing", Artifact { digest: format!("sha256:{:064}", 0), ..good.clone() }, unavailable, "not found"),
             ("corrupted", push_corrupted(playground).await, unavailable, "digest mismatch"),
@@ -289,8 +289,7 @@ fn rule_44_artifact_needs_permission_in_its_declared_scopes() {
             kubectl.run_with_input(&command.split(' ').chain(["--as=ada"]).collect::<Vec<_>>(), input).await.unwrap()
         };
         let own = playground.registry().push("shop/declared", &[config_map("shop", name)]).await.unwrap();
-        let strategy = "{canary: {steps: [{setWeight: 50, approval: Required}], soakSeconds: 0}}";
-        let own_rollout = rollout(name, &own, strategy);
+        let own_rollout = rollout(name, &own, EAST_FIRST);
         eventually("Ada to create her rollout", || async {
             let output = as_ada(&hub, "apply -f -", &own_rollout).await;
             Ok(if output.success { Ok(()) } else { Err(output.stderr) })

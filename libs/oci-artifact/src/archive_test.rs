@@ -105,6 +105,6 @@ fn decompression_bombs_are_refused() {
         vec![(EntryType::Directory, "a", ""); MAX_ENTRIES + 1],
     ] {
         let error = unpack(&archive(&entries)).unwrap_err();
-        assert!(error.is_too_large() && error.is_permanent(), "{error}");
+        assert!(error.is_too_large(), "{error}");
     }
 }

@@ -55,20 +55,9 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns true if the artifact's content is invalid, so that no retry of the same digest can succeed.
-    pub fn is_permanent(&self) -> bool {
-        !matches!(
-            self,
-            Self::DockerConfig(_)
-                | Self::NotFound(_)
-                | Self::Unauthorized
-                | Self::DigestMismatch { .. }
-                | Self::Request(_)
-        )
-    }
-
     /// Returns true if the artifact's content exceeds a limit.
-    pub fn is_too_large(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_too_large(&self) -> bool {
         match self {
             Self::TooLarge(_) | Self::Bundle(BundleError::TooLarge(_) | BundleError::ObjectTooLarge(_)) => true,
             Self::At(_, error) => error.is_too_large(),

@@ -223,5 +223,5 @@ fn parse_number(text: &str) -> Option<String> {
     }
     // Like Go, print whole numbers without a fraction, so that `replicas: 1e+06` is an integer.
     let value = text.parse::<f64>().ok().filter(|value| value.is_finite())?;
-    Some(if value.fract() == 0.0 && value.abs() < 1e21 { value.to_string() } else { format!("{value:e}") })
+    Some(if value == 0.0 || (1e-6..1e21).contains(&value.abs()) { value.to_string() } else { format!("{value:e}") })
 }

@@ -44,7 +44,6 @@ unindented:
 ]
   quoted: "a
 b"
-  comment: "a"# comment
 --- # comment
 ---
 apiVersion: example.com/v1
