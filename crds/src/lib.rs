@@ -19,6 +19,7 @@ mod protocol;
 mod v1alpha1;
 pub mod yaml;
 
+pub use api::diff::{ObjectChange, ObjectDiff, PlannedDiff};
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
 pub use api::plan::{
     BackTest, BackTestExample, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric,

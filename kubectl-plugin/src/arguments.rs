@@ -390,6 +390,9 @@ pub(crate) struct PlanArguments {
     /// Back-test the gates against this much historical data (1m to 30d)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub back_test: Option<Duration>,
+    /// Show what would change on each group of clusters. Requires the deploy verb on the payload's namespaces
+    #[arg(long)]
+    pub diff: bool,
     #[command(flatten)]
     pub controller: ControllerOptions,
     #[arg(short, long, value_enum, default_value_t)]

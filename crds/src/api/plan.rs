@@ -24,6 +24,9 @@ pub struct PlanRequest {
     /// back-test runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_test_seconds: Option<i64>,
+    /// Whether to compare the payload with what the members run. Requires the deploy verb.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub diff: bool,
 }
 
 /// The plan of a rollout, which describes what it would do.
@@ -61,6 +64,9 @@ pub struct PlanResponse {
     /// The back-test results of the rollout's gates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_test: Option<BackTest>,
+    /// The changes for each group of members, largest group first. Set only if a diff was requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub diffs: Vec<super::diff::PlannedDiff>,
 }
 
 /// The content delivered to one group of members.

@@ -51,6 +51,7 @@ mod on_hub;
 mod operations;
 mod overrides;
 mod permissions;
+mod plan_diff;
 mod playground;
 mod preflight;
 mod prometheus_faults;

@@ -94,6 +94,7 @@ pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
 pub use planning::impact::{Impact, annotations_read, member_impact};
 pub use planning::selection::{MemberSelection, select_members};
+pub use preview::transitions::{ContentVersion, Transition, transitions};
 pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};
 pub use progress::reports::MemberProblem;
 pub use recovery::hub::{detect_hub_restore, is_missing};

@@ -2,6 +2,7 @@
 
 pub(crate) mod backtest;
 mod preflight;
+pub(crate) mod transitions;
 mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -35,7 +35,12 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     let address = connect_to_controller(connection, &arguments.controller).await?;
     for rollout in rollouts {
         let name = rollout.name_any();
-        let request = PlanRequest { rollout, members: members.clone(), back_test_seconds };
+        let scopes = crds::Scopes::from_spec(&rollout.spec);
+        if arguments.diff && !hub.can_in_scopes("deploy", &scopes).await? {
+            errors.push(format!("{name}: --diff requires the deploy verb on {scopes}"));
+            continue;
+        }
+        let request = PlanRequest { rollout, members: members.clone(), back_test_seconds, diff: arguments.diff };
         match controller::request_plan(&address.url, &request).await {
             Ok(plan) => plans.push(plan_on_leader(connection, arguments, &request, &plan).await.unwrap_or(plan)),
             Err(error) => errors.push(format!("{name}: {error:#}")),
@@ -111,8 +116,29 @@ fn format_plan(plan: &PlanResponse) -> String {
     for note in &plan.notes {
         let _ = writeln!(text, "\nNote: {note}");
     }
+    text.extend(plan.diffs.iter().map(format_diff));
     if let Some(back_test) = &plan.back_test {
         text.push_str(&format_back_test(back_test));
+    }
+    text
+}
+
+fn format_diff(crds::PlannedDiff { members, objects, note }: &crds::PlannedDiff) -> String {
+    let summary = match objects.as_deref() {
+        None => "not compared".to_owned(),
+        Some([]) => "no changes".to_owned(),
+        Some([_]) => "1 object differs".to_owned(),
+        Some(objects) => format!("{} objects differ", objects.len()),
+    };
+    let mut text = format!("\nDiff for {}: {summary}\n", format_names(members));
+    text.extend(note.iter().map(|note| format!("Note: {note}\n")));
+    for diff in objects.iter().flatten() {
+        let change = match diff.change {
+            crds::ObjectChange::Added => "added",
+            crds::ObjectChange::Changed => "changed",
+            crds::ObjectChange::Removed => "removed from the payload",
+        };
+        let _ = write!(text, "\n{} ({change})\n{}", diff.object, *diff.text);
     }
     text
 }

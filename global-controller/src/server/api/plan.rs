@@ -1,8 +1,13 @@
 //! `POST /api/v1/plan`: previews a rollout, runs its preflight and optionally back-tests its gates. The rollout need not exist on the hub,
 //! and nothing is modified.
 
-use std::collections::BTreeSet;
+mod diff;
+mod field_diff;
+mod payloads;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,25 +17,29 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use axum::{Extension, Json};
-use crds::{BackTest, ClusterScopeRollout, MemberCluster, PlanRequest, PlanResponse, Scopes};
+use crds::{BackTest, FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, Scopes};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget, Samples, gate_backtests, preview,
+    ContentVersion, DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget, Samples, Transition,
+    gate_backtests, preview, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use self::payloads::PayloadReader;
 use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
 use crate::analysis::{Measurer, run_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
+use crate::cache::hub::artifacts::ArtifactPuller;
 use crate::cache::hub::raw_object::check_spec_size;
 use crate::common::clock;
 use crate::common::fair_pool::FairPool;
 use crate::context::Context;
+use crate::delivery::manifests::PayloadCache;
 use crate::server::ErrorResponse;
 use crate::server::auth::login::auth_error_response;
 use crate::server::guard::is_local;
@@ -49,6 +58,8 @@ const BACK_TEST_SECONDS: std::ops::RangeInclusive<i64> = 60..=30 * 24 * 60 * 60;
 const BACK_TEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Maximum number of concurrent preflights, which query servers that gates depend on.
 const MAX_PREFLIGHTS: usize = 2;
+/// Maximum number of concurrent plans with an artifact or a diff. Each can hold 40 MiB.
+const MAX_PAYLOAD_READS: usize = 4;
 /// Timeout of a preflight, including the wait for its turn. It is longer than the timeout of one query.
 const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -65,6 +76,10 @@ struct Planner {
     back_test_permit: Arc<Semaphore>,
     /// Parses and validates requests. Separate from the pool that validates the hub's rollouts, which must not wait.
     pool: Arc<FairPool>,
+    puller: Arc<ArtifactPuller>,
+    payloads: Arc<PayloadCache>,
+    /// Limits the parsed requests that wait for a registry or a diff.
+    payload_permits: Arc<Semaphore>,
 }
 
 impl Planner {
@@ -75,6 +90,9 @@ impl Planner {
             preflight_permits: Arc::new(Semaphore::new(MAX_PREFLIGHTS)),
             back_test_permit: Arc::new(Semaphore::new(1)),
             pool: Arc::default(),
+            puller: Arc::clone(&context.artifacts),
+            payloads: Arc::clone(&context.payloads),
+            payload_permits: Arc::new(Semaphore::new(MAX_PAYLOAD_READS)),
         }
     }
 }
@@ -85,6 +103,8 @@ struct Preview {
     preflight: Option<PlanPreflight>,
     /// The gates to back-test, by step.
     gates: Vec<(usize, GateBacktest)>,
+    /// The members by their change, if a diff was requested.
+    transitions: BTreeMap<Transition, Vec<String>>,
 }
 
 /// The path to the spec in a [`PlanRequest`].
@@ -129,16 +149,32 @@ async fn build_plan(
     json: Box<RawValue>,
 ) -> Result<PlanResponse, ErrorResponse> {
     let caches = Arc::clone(&planner.measurer.caches);
-    let plan = move || {
-        let PlanRequest { rollout, members, back_test_seconds } = parse_request(json.get())?;
-        let seconds = back_test_seconds.map(validate_window).transpose()?;
+    let parse = move || {
+        let request = parse_request(json.get())?;
+        let seconds = request.back_test_seconds.map(validate_window).transpose()?;
         if seconds.is_some() && !is_local {
             return Err((StatusCode::FORBIDDEN, LOCALHOST_ONLY.to_owned()));
         }
-        let scopes = Scopes::from_spec(&rollout.spec);
-        Ok((preview_rollout(&caches, rollout, &members, seconds.is_some())?, scopes, seconds))
+        let scopes = Scopes::from_spec(&request.rollout.spec);
+        // Other requests finish here, so that they never wait in their parsed form.
+        let reads_payloads = request.diff || request.rollout.spec.artifact.is_some();
+        let step = if reads_payloads { Continue(request) } else { Break(preview_rollout(&caches, request, None)?) };
+        Ok((step, scopes, seconds))
     };
-    let (Preview { mut response, preflight, gates }, scopes, seconds) = planner.pool.run(&[], plan).await?;
+    let (step, scopes, seconds) = planner.pool.run(&[], parse).await?;
+    let Preview { mut response, preflight, gates, .. } = match step {
+        Break(preview) => preview,
+        Continue(request) => {
+            let reader = PayloadReader {
+                caches: &planner.measurer.caches,
+                puller: &planner.puller,
+                stored: &planner.payloads,
+                user_client,
+                is_local,
+            };
+            Box::pin(preview_with_payloads(planner, &reader, request)).await?
+        }
+    };
     if let Some(preflight) = preflight {
         let results = run_preflight(planner, &preflight, is_local, (&scopes, user_client), &mut response.leader).await;
         let samples = results.unwrap_or_else(|reason| {
@@ -154,6 +190,41 @@ async fn build_plan(
         response.back_test = Some(run_back_test(planner, gates, seconds).await?);
     }
     Ok(response)
+}
+
+/// Previews a rollout that has an artifact, or for which a diff was requested.
+async fn preview_with_payloads(
+    planner: &Planner,
+    reader: &PayloadReader<'_>,
+    request: PlanRequest,
+) -> Result<Preview, ErrorResponse> {
+    let busy = |_| (StatusCode::TOO_MANY_REQUESTS, "too many plans are running; try again later".to_owned());
+    let _permit = planner.payload_permits.try_acquire().map_err(busy)?;
+    let (spec, uid) = (&request.rollout.spec, request.rollout.uid().unwrap_or_default());
+    let bundle = reader.read_artifact(&request.rollout).await?;
+    let mut payloads = diff::Payloads::new();
+    if let Some(payload) = Payload::from_spec(spec).filter(|_| request.diff) {
+        reader.authorize(&Scopes::from_spec(spec), None).await?;
+        payloads.insert(
+            Revision::of(&payload),
+            (Arc::new(FullPayload { payload, manifests: spec.manifests.clone() }), bundle.clone()),
+        );
+    }
+    let caches = Arc::clone(&planner.measurer.caches);
+    let mut preview = planner.pool.run(&[], move || preview_rollout(&caches, request, bundle.as_ref())).await?;
+    let transitions = std::mem::take(&mut preview.transitions);
+    if !transitions.is_empty() {
+        let revisions = transitions
+            .keys()
+            .filter_map(|transition| match &transition.before {
+                Some(ContentVersion::Manifests { revision, .. }) => Some(revision),
+                Some(ContentVersion::Values { .. }) | None => None,
+            })
+            .collect();
+        reader.read_revisions(&uid, revisions, &mut payloads).await?;
+        preview.response.diffs = planner.pool.run(&[], move || diff::compute_diffs(transitions, &payloads)).await;
+    }
+    Ok(preview)
 }
 
 /// Runs the queries of a preflight, or returns the reason why they did not run. Like a back-test, a preflight sends
@@ -238,14 +309,13 @@ fn validate_window(seconds: i64) -> Result<i64, ErrorResponse> {
     BACK_TEST_SECONDS.contains(&seconds).then_some(seconds).ok_or_else(invalid)
 }
 
-/// Returns the plan of the rollout, and the gates to back-test. The list of gates is empty unless `with_back_test` is
-/// set.
+/// Returns the plan of the rollout. `bundle` holds the manifests of its artifact.
 fn preview_rollout(
     caches: &Caches,
-    object: ClusterScopeRollout,
-    extra_members: &[MemberCluster],
-    with_back_test: bool,
+    request: PlanRequest,
+    bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
+    let PlanRequest { rollout: object, members: extra_members, back_test_seconds, diff } = request;
     if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
@@ -253,7 +323,7 @@ fn preview_rollout(
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any(), caches.facts_of(member))));
     let uid = object.metadata.uid.clone().unwrap_or_default();
-    let object = HubRollout::validate(object, None);
+    let object = HubRollout::validate(object, bundle);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
         DesiredState::Present { rollout } => rollout,
         DesiredState::Invalid { problems, .. } => {
@@ -267,9 +337,10 @@ fn preview_rollout(
     };
     let snapshot = caches.snapshot_with(&uid, Some(&object), &members);
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
-    let gates = with_back_test.then(|| gate_backtests(rollout, &snapshot.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
+    let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
-    Ok(Preview { response, preflight, gates: gates.unwrap_or_default() })
+    let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
+    Ok(Preview { response, preflight, transitions, gates: gates.unwrap_or_default() })
 }
 
 async fn run_back_test(

@@ -66,7 +66,11 @@ async fn invalid_request_is_rejected_with_a_reason() {
 
 #[test]
 fn plan_is_unavailable_until_the_store_mirror_syncs() {
-    let result = preview_rollout(&caches(&member_names(2)), serde_json::from_value(rollout()).unwrap(), &[], false);
+    let result = preview_rollout(
+        &caches(&member_names(2)),
+        serde_json::from_value(json!({"rollout": rollout()})).unwrap(),
+        None,
+    );
     assert_eq!(result.err().map(|(status, _)| status.as_u16()), Some(503));
 }
 
@@ -150,5 +154,36 @@ async fn rule_46_restricted_source_of_a_later_stage_requires_a_login() {
     let body = json!({"rollout": set(rollout(), "spec.rolloutStrategy", json!({"stages": stages}))});
     post_plan(&replica, LOCAL_CLIENT, &body).await.assert_contains(200, "requires a login");
     post_plan(&replica, LOCAL_CLIENT, &set(body, "backTestSeconds", 60)).await.assert_contains(401, "requires a login");
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_63_diff_and_artifact_require_deploy() {
+    let replica = TestReplica::with_records(Vec::new()).await;
+    let registries = crds::yaml::from_str("[{url: 'oci://127.0.0.1:1', namespaces: [shop], plainHttp: true}]").unwrap();
+    replica.set_settings(Settings { registries, ..Settings::default() });
+    replica.add_rollout(rollout());
+    let (_, config) = FakeUsers::serve(&[("ada", "deploy namespaces shop"), ("eve", "deploy namespaces pay")]).await;
+    let diff = json!({"rollout": rollout(), "diff": true});
+    let with_foreign_uid = set(diff.clone(), "rollout.spec.workload.namespace", "pay");
+    let artifact = json!({"url": "oci://127.0.0.1:1/a", "digest": format!("sha256:{:064}", 0), "namespaces": ["shop"]});
+    let artifact = json!({"rollout": set(set(rollout(), "spec.workload", Value::Null), "spec.artifact", artifact)});
+    for (body, user, is_local, expected) in [
+        (&diff, Some("ada"), false, None),
+        (&diff, Some("eve"), true, Some(403)),
+        (&diff, None, false, Some(401)),
+        (&with_foreign_uid, Some("eve"), true, Some(403)),
+        (&artifact, Some("eve"), true, Some(403)),
+        (&artifact, None, true, Some(401)),
+        // The pull is attempted.
+        (&artifact, Some("ada"), true, Some(422)),
+    ] {
+        let hub = user.map(|user| hub_client_with_token(&config, user).unwrap());
+        let error =
+            build_plan(&Planner::new(&replica), is_local, hub.as_ref(), serde_json::from_value(body.clone()).unwrap())
+                .await
+                .err();
+        assert_eq!(error.as_ref().map(|(status, _)| status.as_u16()), expected, "{user:?} {body}: {error:?}");
+    }
     replica.close().await;
 }

@@ -1,0 +1,53 @@
+//! `plan --diff` compares a payload with what the members run.
+
+use crds::{Phase, PlanResponse};
+use e2e::playground::Playground;
+
+use crate::common::{EAST, WEST, apply, assert_contains_all, controllers, rollout_of, shared, wait_for_run};
+
+const ROLLOUT: &str = "plan-diff";
+
+/// Returns a rollout of a `ConfigMap` with this color, and of another one with the name `other`.
+fn manifest(color: &str, other: &str) -> String {
+    let payload = "substitute: {NAME: '{{cluster}}'}
+  manifests:
+  - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: diff}, data: {name: '${NAME}', color: 'COLOR'}}
+  - {apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: OTHER}}";
+    let payload = payload.replace("COLOR", color).replace("OTHER", other);
+    let strategy = "{canary: {steps: [{setWeight: 100}], soakSeconds: 0}}";
+    rollout_of(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), &payload, strategy)
+}
+
+async fn plan(playground: &Playground, manifest: &str, format: &str) -> String {
+    let (file, url) = (playground.dir().join("plan-diff.yaml"), controllers::dashboard_url(playground));
+    std::fs::write(&file, manifest).unwrap();
+    playground
+        .plugin()
+        .ok(&["plan", "--diff", "-f", file.to_str().unwrap(), "-o", format, "--controller", &url])
+        .await
+        .unwrap()
+}
+
+#[test]
+fn diff_groups_members_and_follows_a_rollback() {
+    shared::TWO.run(async |playground| {
+        let (red, blue) = (manifest("red", "diff-a"), manifest("blue", "diff-b"));
+        assert_contains_all(&plan(playground, &red, "table").await, &["no record", "ConfigMap shop/diff (added)"]);
+        apply(playground, &red).await;
+        wait_for_run(playground, ROLLOUT, 1, Phase::Succeeded).await;
+        assert_contains_all(&plan(playground, &red, "table").await, &[&format!("{EAST}, {WEST}: no changes")]);
+
+        let group = format!("Diff for {EAST}, {WEST}: 3 objects differ");
+        let changes = [&group, "  data.color\n-   red\n+   blue\n", "shop/diff-a (removed", "shop/diff-b (added)"];
+        assert_contains_all(&plan(playground, &blue, "table").await, &changes);
+        let per_member: PlanResponse =
+            serde_json::from_str(&plan(playground, &manifest("${NAME}", "diff-a"), "json").await).unwrap();
+        assert_eq!(per_member.diffs.iter().map(|diff| diff.members.clone()).collect::<Vec<_>>(), [[EAST], [WEST]]);
+
+        apply(playground, &blue).await;
+        wait_for_run(playground, ROLLOUT, 2, Phase::Succeeded).await;
+        playground.plugin().ok(&["rollback", ROLLOUT, "--reason", "test"]).await.unwrap();
+        wait_for_run(playground, ROLLOUT, 2, Phase::RolledBack).await;
+        assert_contains_all(&plan(playground, &blue, "table").await, &changes);
+    });
+}

@@ -1,0 +1,178 @@
+//! Computes `plan --diff`: the changes to each object, with the members grouped by their changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, ensure};
+use crds::{
+    FullPayload, Manifest, ManifestBundle, ObjectChange, ObjectDiff, ObjectRef, Override, PlannedDiff, Revision,
+    has_variable,
+};
+use rollout_core::manifests::render_object;
+use rollout_core::{ContentVersion, Target, Transition};
+use serde_json::Value;
+
+use super::field_diff::FieldDiff;
+
+/// The bytes of JSON that one request may parse for comparison: eight times the largest payload.
+const MAX_PARSED_BYTES: usize = 64 * 1024 * 1024;
+/// The size of the response beyond which no more groups are added.
+const MAX_OUTPUT_BYTES: usize = 8 * 1024 * 1024;
+const TOO_LARGE: &str = "the diff is too large; select fewer clusters to see it";
+
+/// Payloads by revision, each with the manifests of its artifact if it has one.
+pub(super) type Payloads = BTreeMap<Revision, (Arc<FullPayload>, Option<ManifestBundle>)>;
+
+/// Returns the diffs, largest group first. This can take seconds, so it must not run on the async runtime.
+pub(super) fn compute_diffs(transitions: BTreeMap<Transition, Vec<String>>, payloads: &Payloads) -> Vec<PlannedDiff> {
+    let documents = payloads
+        .iter()
+        .filter_map(|(revision, (full, bundle))| Some((revision, Documents::read(full, bundle.as_ref()).ok()?)))
+        .collect();
+    let mut differ = Differ { documents: &documents, common: BTreeMap::new(), parsed_bytes: 0, output_bytes: 0 };
+    let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for (transition, members) in transitions {
+        let diff = match differ.compare(&transition) {
+            Ok(objects) => (Some(objects), transition.note.map(str::to_owned)),
+            Err(error) => (None, Some(error.to_string())),
+        };
+        if !groups.contains_key(&diff) {
+            differ.output_bytes +=
+                diff.0.iter().flatten().map(|object| object.object.len() + object.text.len()).sum::<usize>();
+        }
+        groups.entry(diff).or_default().extend(members);
+    }
+    let mut diffs: Vec<_> =
+        groups.into_iter().map(|((objects, note), members)| PlannedDiff { members, objects, note }).collect();
+    diffs.sort_by_key(|diff| std::cmp::Reverse(diff.members.len()));
+    diffs
+}
+
+/// An object, and the number of earlier manifests for it. Hooks of different events can share a name.
+type ObjectKey = (Target, usize);
+
+/// The objects of one revision. They stay JSON, and only those that are compared are parsed.
+#[derive(Default)]
+struct Documents {
+    objects: BTreeMap<ObjectKey, Document>,
+    overrides: Vec<Override>,
+}
+
+struct Document {
+    object: ObjectRef,
+    json: String,
+    /// Whether a patch or a variable can make the object differ between members.
+    varies: bool,
+}
+
+impl Documents {
+    fn read(full: &FullPayload, bundle: Option<&ManifestBundle>) -> Result<Self> {
+        let mut documents = Self { overrides: full.payload.overrides.clone(), ..Self::default() };
+        for manifest in
+            full.manifests.iter().cloned().map(Ok).chain(bundle.into_iter().flat_map(ManifestBundle::manifests))
+        {
+            let manifest = manifest?;
+            let (object, json) = (manifest.object(), manifest.0.to_string());
+            let is_patched =
+                documents.overrides.iter().flat_map(|entry| &entry.target).any(|target| target.matches(&object));
+            let varies = is_patched || has_variable(&json, &full.payload.substitute);
+            if !manifest.is_excluded_hook() {
+                let mut key = (Target::of_object(&object), 0);
+                while documents.objects.contains_key(&key) {
+                    key.1 += 1;
+                }
+                documents.objects.insert(key, Document { object, json, varies });
+            }
+        }
+        Ok(documents)
+    }
+}
+
+/// The manifests of a revision as one member receives them.
+#[derive(Clone, Copy)]
+struct Side<'a, 'b> {
+    revision: &'a Revision,
+    documents: &'a Documents,
+    overrides: &'b [i32],
+    variables: &'b BTreeMap<String, String>,
+}
+
+struct Differ<'a> {
+    documents: &'a BTreeMap<&'a Revision, Documents>,
+    /// The results for objects that are the same on all members, by previous revision and object.
+    common: BTreeMap<(Option<&'a Revision>, &'a ObjectKey), Option<ObjectDiff>>,
+    parsed_bytes: usize,
+    output_bytes: usize,
+}
+
+impl<'a> Differ<'a> {
+    fn compare(&mut self, Transition { before, after, .. }: &Transition) -> Result<Vec<ObjectDiff>> {
+        ensure!(self.output_bytes < MAX_OUTPUT_BYTES, TOO_LARGE);
+        let after = after.as_ref().context("a variable of spec.substitute has no usable value")?;
+        if let ContentVersion::Values { object, values } = after {
+            let mut diff = FieldDiff::default();
+            for (path, value) in values {
+                let old =
+                    if let Some(ContentVersion::Values { values, .. }) = before { values.get(path) } else { None };
+                diff.compare_text(path, old.map_or("(unknown)", String::as_str), value);
+            }
+            return Ok(object_diff(object.clone(), ObjectChange::Changed, diff).into_iter().collect());
+        }
+        let sides = [self.side(before.as_ref())?, self.side(Some(after))?];
+        let targets: BTreeSet<&ObjectKey> =
+            sides.iter().flatten().flat_map(|side| side.documents.objects.keys()).collect();
+        targets.into_iter().filter_map(|target| self.compare_object(target, sides).transpose()).collect()
+    }
+
+    fn side<'b>(&self, version: Option<&'b ContentVersion>) -> Result<Option<Side<'a, 'b>>> {
+        let Some(ContentVersion::Manifests { revision, overrides, variables }) = version else { return Ok(None) };
+        let found = self.documents.iter().find(|(stored, _)| **stored == revision);
+        let (revision, documents) = found.with_context(|| {
+            format!("the manifests of revision {}, which these clusters run, are not available", revision.short())
+        })?;
+        Ok(Some(Side { revision, documents, overrides, variables }))
+    }
+
+    fn compare_object(
+        &mut self,
+        target: &'a ObjectKey,
+        sides: [Option<Side<'a, '_>>; 2],
+    ) -> Result<Option<ObjectDiff>> {
+        let key = (sides[0].map(|side| side.revision), target);
+        if let Some(diff) = self.common.get(&key) {
+            return Ok(diff.clone());
+        }
+        let versions = sides.map(|side| side.zip(side?.documents.objects.get(target)));
+        let mut diff = FieldDiff::default();
+        let result = match versions {
+            [before, Some(after)] => {
+                let old = before.map(|before| self.render(before)).transpose()?;
+                let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
+                diff.compare("", &old.unwrap_or_default(), &self.render(after)?);
+                object_diff(after.1.object.to_string(), change, diff)
+            }
+            [before, None] => {
+                before.and_then(|(_, document)| object_diff(document.object.to_string(), ObjectChange::Removed, diff))
+            }
+        };
+        if !versions.iter().flatten().any(|(_, document)| document.varies) {
+            self.common.insert(key, result.clone());
+        }
+        Ok(result)
+    }
+
+    fn render(&mut self, (side, document): (Side<'_, '_>, &Document)) -> Result<Value> {
+        self.parsed_bytes += document.json.len();
+        ensure!(self.parsed_bytes < MAX_PARSED_BYTES, TOO_LARGE);
+        let manifest: Manifest = serde_json::from_str(&document.json)?;
+        let mut manifest =
+            render_object(manifest, &side.documents.overrides, side.overrides)?.unwrap_or(Manifest(Value::Null));
+        manifest.substitute(side.variables)?;
+        Ok(manifest.0)
+    }
+}
+
+fn object_diff(object: String, change: ObjectChange, diff: FieldDiff) -> Option<ObjectDiff> {
+    let text = diff.finish();
+    (change != ObjectChange::Changed || !text.is_empty()).then(|| ObjectDiff { object, change, text: text.into() })
+}

@@ -1,0 +1,115 @@
+//! Formats the differences between two versions of an object, field by field.
+//!
+//! The text has no context lines, so members that differ only in unchanged fields get the same text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::Value;
+use similar::{ChangeTag, TextDiff};
+
+/// The size at which the text of one object is cut off.
+const MAX_BYTES: usize = 64 * 1024;
+/// The time after which the comparison of two multi-line strings settles for a longer result.
+const TEXT_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Lines that start with two spaces and a field path, `- ` and an old value, or `+ ` and a new value.
+#[derive(Default)]
+pub(super) struct FieldDiff(String);
+
+impl FieldDiff {
+    /// Adds the differences at and below `path`. Null stands for a missing value.
+    pub fn compare(&mut self, path: &str, before: &Value, after: &Value) {
+        if before == after || self.0.len() > MAX_BYTES {
+            return;
+        }
+        if let Some((before, after)) = children(before).zip(children(after)) {
+            let [old, new] = [&before, &after]
+                .map(|children| children.iter().map(|(key, value)| (key, *value)).collect::<BTreeMap<_, _>>());
+            for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+                let [before, after] = [&old, &new].map(|side| side.get(key).copied().unwrap_or(&Value::Null));
+                self.compare(format!("{path}{key:.320}").trim_start_matches('.'), before, after);
+            }
+            // The order of init containers and of environment variables matters.
+            let [before, after] = [&before, &after].map(|side| {
+                let kept = side.iter().map(|(key, _)| key).filter(|key| old.contains_key(key) && new.contains_key(key));
+                kept.map(String::as_str).collect::<String>()
+            });
+            return self.compare_text(&format!("{path} (order)"), &before, &after);
+        }
+        let to_yaml = |value: &Value| {
+            if value.is_null() { String::new() } else { crds::yaml::to_string(value).unwrap_or_default() }
+        };
+        self.compare_text(path, &to_yaml(before), &to_yaml(after));
+    }
+
+    /// Adds the lines in which two values differ.
+    pub fn compare_text(&mut self, path: &str, before: &str, after: &str) {
+        if before == after {
+            return;
+        }
+        if !path.is_empty() {
+            self.push("  ", path);
+        }
+        for change in TextDiff::configure().timeout(TEXT_TIMEOUT).diff_lines(before, after).iter_all_changes() {
+            match change.tag() {
+                ChangeTag::Delete => self.push("-   ", change.value()),
+                ChangeTag::Insert => self.push("+   ", change.value()),
+                ChangeTag::Equal => {}
+            }
+        }
+    }
+
+    fn push(&mut self, prefix: &str, line: &str) {
+        if self.0.len() <= MAX_BYTES {
+            self.0.extend([prefix, line.trim_end_matches('\n'), "\n"]);
+        }
+    }
+
+    /// Returns the text, which is empty if nothing differs.
+    pub fn finish(mut self) -> String {
+        if self.0.len() > MAX_BYTES {
+            self.0.truncate(self.0.floor_char_boundary(MAX_BYTES));
+            self.0.push_str("\n  (truncated after 64 KiB)\n");
+        }
+        self.0
+    }
+}
+
+/// Returns the entries of a map, or of a list whose elements have unique names, each with its path segment.
+fn children(value: &Value) -> Option<Vec<(String, &Value)>> {
+    match value {
+        Value::Object(fields) if !fields.is_empty() => {
+            let segment = |key: &str| if key.contains('.') { format!("[{key:?}]") } else { format!(".{key}") };
+            Some(fields.iter().map(|(key, value)| (segment(key), value)).collect())
+        }
+        Value::Array(items) if !items.is_empty() => {
+            let named: Vec<_> =
+                items.iter().filter_map(|item| Some((format!("[name={}]", item["name"].as_str()?), item))).collect();
+            (named.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() == items.len()).then_some(named)
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_changed_fields_and_lines_are_listed() {
+        let before =
+            r#"{env: [{name: a, value: "1"}, {name: b}], args: [x, z], data: {a.conf: "l\nm\n"}, same: 1, gone: {}}"#;
+        let after = r#"{env: [{name: b}, {name: a, value: 1}], args: [x, w, z], data: {a.conf: "l\nk\n"}, same: 1}"#;
+        let mut diff = FieldDiff::default();
+        diff.compare("", &crds::yaml::from_str(before).unwrap(), &crds::yaml::from_str(after).unwrap());
+        let expected = [
+            "  args\n+   - w\n",
+            "  data[\"a.conf\"]\n-     m\n+     k\n",
+            "  env[name=a].value\n-   '1'\n+   1\n",
+            "  env (order)\n-   [name=a][name=b]\n+   [name=b][name=a]\n",
+            "  gone\n-   {}\n",
+        ];
+        assert_eq!(diff.finish(), expected.concat());
+    }
+}
