@@ -321,8 +321,7 @@ impl Mirror {
                 self.apply_assignment(member, rollout, spec, revision)
             }
             Some(Key::Report { member, rollout }) => {
-                let report = value.and_then(|value| decode(key, value));
-                self.apply_report(member, rollout, report, revision)
+                self.apply_report(member, rollout, decode_value(key, value), revision)
             }
             Some(Key::Info { member }) => self.apply_info(member, decode_value(key, value)),
             Some(Key::Reachability { member }) => {
