@@ -216,8 +216,10 @@ impl Applier {
         let removals: Vec<String> = adoption.conflicts.drain(..).map(removal).collect();
         // Fields written by a rollback belong to the rollout and are adopted like the rest.
         conflicts.retain(|field| field.manager != ctx.manager && !adopter.is_deleted_rollout(&field.manager));
-        if let (Ok(predicted), Some(_)) = (&response, &predicted_new) {
-            takeover::drop_unchanged_helm_conflicts(&mut conflicts, live, predicted);
+        if let (Ok(predicted), Some(_)) = (&response, &predicted_new)
+            && has_conflicts
+        {
+            takeover::drop_unchanged_helm_conflicts(&mut conflicts, live, &predicted.unpack());
         }
         // 5. Use the prediction from step 2 if the adoption removes the reason that the dry run failed.
         // The first dry run already removed the omitted fields that the rollout owns, so only fields of other managers
