@@ -50,14 +50,20 @@ pub fn unpack(layer: &[u8]) -> Result<ManifestBundle, Error> {
     let mut is_empty = true;
     for_each_file(layer, |path, size, content| {
         let Some(selected) = selection.get(path) else { return Ok(()) };
+        // A file is ignored only as a whole. Otherwise a stray `---` would silently cut an object short.
+        let (mut has_manifests, mut first_error) = (*selected == Selected::AsResource, None);
         for document in parse_documents(&read_text(size, content)?) {
             let document = document?;
-            if *selected == Selected::AsResource || document.resembles_manifest() {
-                bundle.push(&document.into_manifest()?)?;
-                is_empty = false;
+            has_manifests |= document.resembles_manifest();
+            match document.into_manifest() {
+                Ok(manifest) => {
+                    bundle.push(&manifest)?;
+                    is_empty = false;
+                }
+                Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        Ok(())
+        first_error.filter(|_| has_manifests).map_or(Ok(()), Err)
     })?;
     if is_empty {
         return Err(Error::NotManifests("an archive or container image without Kubernetes objects"));

@@ -72,6 +72,7 @@ fn invalid_files_are_refused_by_name() {
         ("kustomization.yaml", "resources: [../a.yaml]", "not in the artifact"),
         ("chart/Chart.yaml", "apiVersion: v2", "Helm chart; render it first"),
         ("b.yaml", "kind: ConfigMap", "line 1: "),
+        ("b.yaml", "apiVersion: v1\nkind: ConfigMap\n---\ndata: {}", "line 4: "),
         ("./a.yaml", "", "twice"),
         ("../README", "", "path traversal"),
         ("dir/../b.yaml", "", "path traversal"),
