@@ -2,6 +2,7 @@
 
 use crds::Phase;
 use e2e::playground::Playground;
+use serde_json::json;
 
 use crate::common::{
     EAST, WEST, apply, assert_contains_all, controllers, kubectl_on, member_kubectl, members_with, rollout_of, shared,
@@ -20,9 +21,12 @@ const MANIFESTS: &str = "manifests:
     jsonPatch: [{op: add, path: /data/patched, value: '${SITE}'}]";
 
 fn manifest(substitute: &str) -> String {
-    let payload = format!("substitute: {substitute}\n  {MANIFESTS}");
+    rollout(&format!("substitute: {substitute}\n  {MANIFESTS}"))
+}
+
+fn rollout(payload: &str) -> String {
     let strategy = "{canary: {steps: [{setWeight: 50}], soakSeconds: 0}}";
-    rollout_of(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), &payload, strategy)
+    rollout_of(ROLLOUT, &format!("targetClusters: [{EAST}, {WEST}]"), payload, strategy)
 }
 
 async fn annotate(playground: &Playground, member: &str, annotation: &str) {
@@ -84,5 +88,28 @@ fn rule_66_manifests_get_the_values_of_each_member() {
         plugin.ok(&["rollback", ROLLOUT, "--reason", "test"]).await.unwrap();
         wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await;
         wait_for_site(playground, WEST, "prod").await;
+    });
+}
+
+#[test]
+fn rule_66_artifact_gets_the_values_of_each_member() {
+    shared::TWO.run(async |playground| {
+        let apply_artifact = async |name: &str| {
+            let metadata = json!({"namespace": "shop", "name": name});
+            let object =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": "${NAME}"}});
+            let artifact = playground.registry().push("shop/variables", &[crds::Manifest(object)]).await.unwrap();
+            let payload = format!("artifact: {}\n  substitute: {}", json!(artifact), json!({"NAME": "{{cluster}}"}));
+            apply(playground, &rollout(&payload)).await;
+        };
+        apply_artifact("identity").await;
+        wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
+        for member in [EAST, WEST] {
+            let get = ["get", "configmap", "identity", "-n", "shop", "-o", "jsonpath={.data.a}"];
+            assert_eq!(kubectl_on(playground, member, &get).await, member);
+        }
+        apply_artifact("identity-${NAME}").await;
+        let message = wait_for_reason(playground, ROLLOUT, "Invalid").await.waiting_on.unwrap().message;
+        assert_contains_all(&message, &["metadata.name", "must not contain a variable"]);
     });
 }

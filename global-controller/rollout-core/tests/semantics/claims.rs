@@ -179,6 +179,7 @@ fn rule_07_run_from_a_version_without_claims_acquires_them_before_assigning() {
         Spec::selecting("[{setWeight: 100}]").with(|spec| spec.max_concurrency = Some("60".to_owned())),
     );
     sim.decide();
+    sim.start_term();
     sim.claims = rollout_core::Claims::default();
     let planned = sim.state.planned_members().to_vec();
     assert_eq!(sim.decide_commands().len(), 30);

@@ -211,7 +211,7 @@ fn rule_45_invalid_manifests_are_rejected_before_any_assignment() {
         ),
         (
             vec!["{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, generateName: c}}".to_owned()],
-            "spec.manifests[0].metadata.name: \"\": must be a name of 1 to 253 characters",
+            "spec.manifests[0].metadata.name: \"\": must be set instead of generateName; a hook with a fixed name is created again in each run",
         ),
     ];
     for (objects, expected) in rows {
@@ -329,7 +329,7 @@ fn rule_02_patch_of_unknown_object_is_rejected() {
 fn rule_02_parsed_size_is_limited() {
     let nested = format!("{}0{}", "{a: ".repeat(50), "}".repeat(50));
     let found = problems(&[config("a").replace("red", &list(&vec![nested; 300]))]);
-    let expected = "must take at most 8192 KiB of memory when parsed; use fewer nested maps and lists, or split";
+    let expected = "must take at most 8192 KiB of memory when parsed; use fewer nested maps and lists, or publish";
     assert!(found[0].starts_with("spec.manifests: \"9") && found[0].contains(expected), "{found:?}");
 }
 
