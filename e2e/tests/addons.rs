@@ -244,7 +244,7 @@ async fn grant_permissions(playground: &Playground, shell: &Shell) {
 async fn roll_out(playground: &Playground, name: &str, rollout: &str, run: i64, expected: Phase) {
     apply(playground, rollout).await;
     let description = format!("run {run} of {name} to finish");
-    let finished = e2e::poll::wait_for(&description, RUN_TIMEOUT, || async {
+    let finished = e2e::harness::wait_for(&description, RUN_TIMEOUT, || async {
         let status = common::status(playground, name).await?;
         Ok(if status.run == run && status.finished_at.is_some() { Ok(status) } else { Err(json!(status).to_string()) })
     });
