@@ -151,6 +151,7 @@ impl MemberController {
         let reconciler = Reconciler {
             bundles: BundleStore { chunks, hub: Arc::clone(&hub), cache: Arc::clone(&cache) },
             slots: Slots::default(),
+            observations: parking_lot::Mutex::default(),
             applier,
             assignments: Api::all(client.clone()),
             cache: Arc::clone(&cache),

@@ -9,12 +9,14 @@ pub mod reported;
 pub mod slots;
 pub mod status;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crds::{AGENT_MANAGER, Intent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
+use crds::{AGENT_MANAGER, Fence, Intent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
+use parking_lot::Mutex;
 use tracing::Instrument as _;
 
 use self::bundles::BundleStore;
@@ -43,6 +45,9 @@ use crate::hub::resync::Resync;
 /// Maximum consecutive passes in one reconcile. The watch cache can lag behind the API server, in which case the pass
 /// is repeated with the newer assignment.
 const MAX_PASSES: u32 = 3;
+/// How long a healthy observation of a large payload is not repeated. Each one dry-runs all objects, and a member can wait
+/// for its turn for hours. The apply verifies that the objects are still as observed.
+const OBSERVATION_TTL: Duration = Duration::from_mins(10);
 
 /// The result of one reconcile pass.
 enum PassResult {
@@ -69,6 +74,8 @@ pub struct Reconciler {
     pub bundles: BundleStore,
     /// Bounds the concurrent passes over large payloads.
     pub slots: Slots,
+    /// The fence and time of the last healthy observation of each large payload.
+    pub observations: Mutex<BTreeMap<String, (Fence, Instant)>>,
     /// API for the member's `RolloutAssignment` objects.
     pub assignments: Api<RolloutAssignment>,
     /// Watch cache of the local assignments.
@@ -169,6 +176,7 @@ impl Reconciler {
     pub fn forget_rollout(&self, rollout: &str) {
         self.reported_rollouts.remove(rollout);
         self.deadlines.forget(rollout);
+        self.observations.lock().remove(rollout);
         self.applier.drift_repairs.forget(rollout);
         self.watch_registry.forget(rollout);
     }
@@ -180,6 +188,13 @@ impl Reconciler {
         if cached.spec.rollout.name != rollout {
             self.resync.request();
             return Ok(PassResult::Done(Requeue::Backoff));
+        }
+        let is_recent = |(fence, at): &(Fence, Instant)| *fence == cached.spec.fence && at.elapsed() < OBSERVATION_TTL;
+        if !is_active(cached)
+            && self.reported_rollouts.contains(rollout)
+            && self.observations.lock().get(rollout).is_some_and(is_recent)
+        {
+            return Ok(PassResult::Done(Requeue::SlowResync));
         }
         let operation = "load the assignment";
         limits::hold_value(operation, cached).map_err(|source| cluster::Error::TooLarge { operation, source })?;
@@ -269,12 +284,19 @@ impl Reconciler {
             return Ok(Requeue::Backoff);
         };
         let assignment = rollback_checked.as_deref().unwrap_or(assignment);
+        let is_observed_healthy = assessment.outcome == ReportOutcome::Observed
+            && assessment.workload.as_ref().is_some_and(|observed| observed.healthy);
         let is_idle =
             matches!(assessment.outcome, ReportOutcome::Observed | ReportOutcome::Healthy | ReportOutcome::Drifted);
         let requeue = match self.report_status(assignment, current, assessment).await? {
             Requeue::Resync if live.is_large && is_idle => Requeue::SlowResync,
             requeue => requeue,
         };
+        if live.is_large && is_observed_healthy {
+            self.observations
+                .lock()
+                .insert(assignment.spec.rollout.name.clone(), (assignment.spec.fence, Instant::now()));
+        }
         error.map_or(Ok(requeue_at.map_or(requeue, Requeue::At)), Err)
     }
 

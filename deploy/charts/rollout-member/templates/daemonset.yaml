@@ -75,6 +75,9 @@ containers:
   {{- end }}
   {{- end }}
   env:
+  # Otherwise, glibc keeps the memory of a large reconcile once for each thread that ran it (ADR 66).
+  - name: MALLOC_ARENA_MAX
+    value: "1"
   - name: POD_NAME
     valueFrom:
       fieldRef:
