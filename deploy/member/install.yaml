@@ -314,6 +314,8 @@ spec:
         - --controller-namespace=rollout-system
         - --manifests={"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false}
         env:
+        - name: MALLOC_ARENA_MAX
+          value: '1'
         - name: POD_NAME
           valueFrom:
             fieldRef:
