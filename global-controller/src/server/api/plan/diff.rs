@@ -145,6 +145,8 @@ impl<'a> Differ<'a> {
         let versions = sides.map(|side| side.zip(side?.documents.objects.get(target)));
         let mut diff = FieldDiff::default();
         let result = match versions {
+            // An existing Secret is never updated (rule 65).
+            [Some(_), Some((_, document))] if document.object.is_secret() => None,
             [before, Some(after)] => {
                 let old = before.map(|before| self.render(before)).transpose()?;
                 let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
