@@ -58,6 +58,8 @@ async fn kyverno() {
         versions: ["v1.13.4", "v1.14.1"],
         path: "charts/kyverno",
         set_tag: "admissionController.container.image.tag=",
+        // Adds a PodDisruptionBudget, whose API version depends on `.Capabilities`.
+        arguments: "--set admissionController.replicas=3",
         min_bytes: 2 * 1024 * 1024,
         hook_jobs: [0, 2],
         ..Chart::default()

@@ -71,7 +71,8 @@ fn guide_installs_and_upgrades_a_chart() {
 #[tokio::test]
 async fn chart_gets_its_options_and_loses_hooks_that_never_run() {
     let settings = config_map("{{ .Release.Name }}")
-        + r#"data: {text: '{{ .Values.a }} {{ .Values.b }} {{ .Capabilities.KubeVersion }} {{ .Capabilities.APIVersions.Has "x/v1" }} {{ .Release.IsUpgrade }}'}"#;
+        + r#"data: {text: '{{ .Values.a }} {{ .Values.b }} {{ .Capabilities.KubeVersion }} {{ .Capabilities.APIVersions.Has "x/v1" }}
+            {{ .Capabilities.APIVersions.Has "policy/v1/PodDisruptionBudget" }} {{ .Release.IsUpgrade }}'}"#;
     let test = config_map("test-{{ randNumeric 9 }}") + "  annotations: {helm.sh/hook: test}";
     let crd = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {name: xs}";
     let files = [
@@ -85,7 +86,7 @@ async fn chart_gets_its_options_and_loses_hooks_that_never_run() {
                    --api-versions x/v1 -- --is-upgrade";
     let spec = render_spec(&shell, &format!("{RENDER_CHART} {options}")).await;
     assert_eq!(object_names(&spec), ["Namespace shop", "CustomResourceDefinition xs", "ConfigMap shop/old"]);
-    assert_eq!(spec["manifests"][2]["data"]["text"], "1 2 v1.30.1 true true");
+    assert_eq!(spec["manifests"][2]["data"]["text"], "1 2 v1.30.1 true true true");
     shell.run("grep 'Omitted ConfigMap test-' stderr").await;
 }
 

@@ -71,10 +71,14 @@ fn normalize_value(value: &mut Value, has_builtin_pods: bool) {
     }
 }
 
-/// Returns true if a CA bundle is empty or whitespace, such as the newline (`Cg==`) that generators emit.
+/// The start, including the serial number, of the expired certificate that the `MetalLB` CRDs have as a placeholder.
+const PLACEHOLDER_CERTIFICATE: &str =
+    "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tDQpNSUlGWlRDQ0EwMmdBd0lCQWdJVU5GRW1XcTM3MVpKdGkrMmlSQzk1WmpBV1MxZ3dE";
+
+/// Returns true if a CA bundle is a known placeholder, such as the newline (`Cg==`) that generators emit.
 fn is_placeholder(bundle: &Value) -> bool {
     const BLANKS: [&str; 4] = ["", "Cg==", "DQo=", "IA=="];
-    bundle.as_str().is_some_and(|text| BLANKS.contains(&text.trim()))
+    bundle.as_str().is_some_and(|text| BLANKS.contains(&text.trim()) || text.starts_with(PLACEHOLDER_CERTIFICATE))
 }
 
 /// Normalizes a pod spec.
@@ -129,6 +133,7 @@ mod tests {
             "a newline is not a certificate"
         );
         assert_eq!(normalize_manifest(&hook(json!({"caBundle": "QQ=="}))), hook(json!({"caBundle": "QQ=="})));
+        assert_eq!(normalize_manifest(&hook(json!({"caBundle": PLACEHOLDER_CERTIFICATE}))), hook(json!({})));
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"caBundle": ""}});
         assert_eq!(normalize_manifest(&map), map);
         let annotated = |annotations: Value| json!({"kind": "Deployment", "metadata": {"annotations": annotations}});

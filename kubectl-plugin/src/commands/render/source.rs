@@ -18,6 +18,33 @@ const MARKER_FILES: [(&str, &str); 4] = [
     ("Kustomization", "--kustomize"),
 ];
 
+/// Kinds that charts test for and that every supported cluster serves. Unlike `helm install`, `helm template` lists no
+/// kinds in `.Capabilities`, so a chart would fall back to a removed API version such as `policy/v1beta1`.
+const STABLE_KINDS: [(&str, &[&str]); 14] = [
+    (
+        "admissionregistration.k8s.io/v1",
+        &[
+            "MutatingWebhookConfiguration",
+            "ValidatingAdmissionPolicy",
+            "ValidatingAdmissionPolicyBinding",
+            "ValidatingWebhookConfiguration",
+        ],
+    ),
+    ("apiextensions.k8s.io/v1", &["CustomResourceDefinition"]),
+    ("apiregistration.k8s.io/v1", &["APIService"]),
+    ("apps/v1", &["DaemonSet", "Deployment", "StatefulSet"]),
+    ("autoscaling/v2", &["HorizontalPodAutoscaler"]),
+    ("batch/v1", &["CronJob", "Job"]),
+    ("discovery.k8s.io/v1", &["EndpointSlice"]),
+    ("flowcontrol.apiserver.k8s.io/v1", &["FlowSchema", "PriorityLevelConfiguration"]),
+    ("networking.k8s.io/v1", &["Ingress", "IngressClass", "NetworkPolicy"]),
+    ("node.k8s.io/v1", &["RuntimeClass"]),
+    ("policy/v1", &["PodDisruptionBudget"]),
+    ("rbac.authorization.k8s.io/v1", &["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"]),
+    ("scheduling.k8s.io/v1", &["PriorityClass"]),
+    ("storage.k8s.io/v1", &["CSIDriver", "CSIStorageCapacity", "StorageClass"]),
+];
+
 /// Returns the objects of two independent renders.
 pub(super) async fn render_twice(arguments: &RenderArguments) -> Result<[Vec<Manifest>; 2]> {
     if let Some(path) = &arguments.path {
@@ -48,6 +75,10 @@ fn helm_arguments(chart: &str, arguments: &RenderArguments) -> Result<Vec<String
     let release = release_name.as_ref().unwrap_or(&arguments.name);
     let mut words = vec!["template".to_owned(), release.clone(), chart.to_owned()];
     words.push(format!("--include-crds={}", !skip_crds));
+    for (version, kinds) in STABLE_KINDS {
+        words.push(format!("--api-versions={version}"));
+        words.extend(kinds.iter().map(|kind| format!("--api-versions={version}/{kind}")));
+    }
     for (flag, values) in [
         ("namespace", arguments.namespace.as_slice()),
         ("repo", repo.as_slice()),
