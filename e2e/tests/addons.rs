@@ -296,7 +296,7 @@ fn assert_contains_fields(live: &Value, manifest: &Value, path: &str) {
             }
         }
         // The API server omits or defaults zero values, and normalizes quantities.
-        value if value.is_null() || value == false || value == 0 || value == "" || path.ends_with(".cpu") => {}
+        value if value.is_null() || value == false || value == 0 || value == "" || path.ends_with("cpu") => {}
         value => assert_eq!(live, value, "{path}"),
     }
 }
