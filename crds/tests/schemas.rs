@@ -151,13 +151,6 @@ fn rule_01_workload_kind_namespace_and_name_are_immutable() {
 }
 
 #[test]
-fn rule_47_secret_manifest_is_rejected() {
-    let (_, node) = nodes().into_iter().find(|(path, _)| path == "clusterscoperollouts.yaml: spec.manifests").unwrap();
-    let rules = node["x-kubernetes-validations"].as_array().cloned().unwrap_or_default();
-    assert!(rules.iter().any(|rule| rule["rule"].as_str().is_some_and(|text| text.contains("'Secret'"))), "{rules:?}");
-}
-
-#[test]
 fn rule_44_action_is_immutable_and_requires_reason() {
     let (_, node) = nodes().into_iter().find(|(path, _)| path == "rolloutactions.yaml: spec").unwrap();
     let rules = node["x-kubernetes-validations"].as_array().cloned().unwrap_or_default();

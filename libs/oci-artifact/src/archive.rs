@@ -9,7 +9,7 @@ use tar::{Archive, Entry, EntryType, Header};
 
 use crate::error::Error;
 use crate::manifests::parse_documents;
-use crate::selection::{Files, Selected, resolve};
+use crate::selection::{Files, SelectionReason, resolve};
 
 /// The maximum size of the decompressed archive: four times the largest bundle, for indentation and other files.
 const MAX_ARCHIVE_BYTES: usize = 32 * 1024 * 1024;
@@ -51,7 +51,7 @@ pub fn unpack(layer: &[u8]) -> Result<ManifestBundle, Error> {
     for_each_file(layer, |path, size, content| {
         let Some(selected) = selection.get(path) else { return Ok(()) };
         // A file is ignored only as a whole. Otherwise a stray `---` would silently cut an object short.
-        let (mut has_manifests, mut first_error) = (*selected == Selected::AsResource, None);
+        let (mut has_manifests, mut first_error) = (*selected == SelectionReason::AsResource, None);
         for document in parse_documents(&read_text(size, content)?) {
             let document = document?;
             has_manifests |= document.resembles_manifest();
@@ -78,7 +78,7 @@ fn for_each_file(
 ) -> Result<(), Error> {
     let too_large = || Error::TooLarge("the layer exceeds 32 MiB when decompressed; publish only the manifests");
     let allowance = Cell::new(MAX_HEADER_BYTES);
-    let mut archive = Archive::new(Limited { inner: MultiGzDecoder::new(layer), allowance: &allowance });
+    let mut archive = Archive::new(LimitedReader { inner: MultiGzDecoder::new(layer), allowance: &allowance });
     let mut total = 0_usize;
     for (index, entry) in archive.entries().map_err(|_| Error::Archive)?.enumerate() {
         let mut entry = entry.map_err(|_| match allowance.get() {
@@ -144,12 +144,12 @@ fn read_text(size: usize, content: &mut dyn Read) -> Result<String, Error> {
 }
 
 /// Fails when its allowance is used up. `Read::take` would look like the end of the archive instead.
-struct Limited<'a, R> {
+struct LimitedReader<'a, R> {
     inner: R,
     allowance: &'a Cell<usize>,
 }
 
-impl<R: Read> Read for Limited<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         let remaining = self.allowance.get().checked_sub(count);

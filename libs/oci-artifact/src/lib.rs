@@ -1,4 +1,4 @@
-//! Reads and writes Kubernetes manifests as OCI artifacts in Flux's format.
+//! Reads and writes Kubernetes manifests as OCI artifacts in the Flux format.
 //!
 //! Registries and artifacts are untrusted. Reading one takes bounded time and memory, and writes nothing to disk. Errors
 //! never quote the content of a manifest, which may be a Secret.

@@ -8,8 +8,8 @@ use crate::error::{Error, printable};
 pub fn is_url_prefix(text: &str) -> bool {
     let Some(rest) = text.strip_prefix("oci://") else { return false };
     let mut segments = rest.split('/');
-    let authority = segments.next().unwrap_or_default();
-    let (host, port) = authority.split_once(':').unwrap_or((authority, "443"));
+    let address = segments.next().unwrap_or_default();
+    let (host, port) = address.split_once(':').unwrap_or((address, "443"));
     !rest.contains(char::is_uppercase) && is_name(host) && port.parse::<u16>().is_ok() && segments.all(is_name)
 }
 

@@ -1,6 +1,6 @@
 //! Decides which files of an artifact contain its manifests.
 //!
-//! As in Flux, a directory with a kustomization contributes only its `resources`. A kustomization that does anything else
+//! As with Flux, a directory with a kustomization contributes only its `resources`. A kustomization that does anything else
 //! is refused, because ignoring it would apply other objects than its author reviewed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ const MAX_KUSTOMIZATION_BYTES: usize = 256 * 1024;
 
 /// Why a file is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Selected {
+pub(crate) enum SelectionReason {
     /// A kustomization lists the file, so it must contain manifests.
     AsResource,
     /// The file is YAML or JSON, but may be something else than manifests.
@@ -53,7 +53,7 @@ impl Files {
     }
 
     /// Returns the paths of the files to read.
-    pub(crate) fn select(&self) -> Result<BTreeMap<&str, Selected>, Error> {
+    pub(crate) fn select(&self) -> Result<BTreeMap<&str, SelectionReason>, Error> {
         let (mut selected, mut visited) = (BTreeMap::new(), BTreeSet::new());
         for path in &self.paths {
             let mut ancestors = [""].into_iter().chain(path.match_indices('/').map(|(end, _)| &path[..end]));
@@ -63,7 +63,7 @@ impl Files {
             } else if name == "Chart.yaml" {
                 return Err(Error::NotRendered("the artifact contains a Helm chart".to_owned()).in_entry(path));
             } else if has_manifest_name(name) {
-                selected.insert(path.as_str(), Selected::ByExtension);
+                selected.insert(path.as_str(), SelectionReason::ByExtension);
             }
         }
         let mut pending: Vec<&str> = visited.iter().copied().collect();
@@ -72,7 +72,7 @@ impl Files {
             for resource in parse_resources(text).map_err(|error| error.in_entry(path))? {
                 let target = resolve(directory, &resource);
                 if let Some(file) = target.as_ref().and_then(|target| self.paths.get(target)) {
-                    selected.insert(file, Selected::AsResource);
+                    selected.insert(file, SelectionReason::AsResource);
                 } else if let Some((base, _)) = target.and_then(|target| self.kustomizations.get_key_value(&target)) {
                     pending.extend(visited.insert(base).then_some(base.as_str()));
                 } else {

@@ -219,7 +219,7 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
         uid: String,
     }
     #[derive(Deserialize)]
-    struct Declared {
+    struct DeclaredArtifact {
         artifact: Option<crds::Artifact>,
     }
     let Parts { metadata: Identity { name, uid }, spec, status } = serde_json::from_str(json)?;
@@ -227,7 +227,7 @@ fn outline(json: &str) -> Result<ClusterScopeRollout> {
     let manifests = objects.into_iter().map(|ObjectRef { api_version, kind, namespace, name }| {
         json!({"apiVersion": api_version, "kind": kind, "metadata": {"namespace": namespace, "name": name}})
     });
-    let Declared { artifact } = serde_json::from_str(spec.get())?;
+    let DeclaredArtifact { artifact } = serde_json::from_str(spec.get())?;
     let manifests: Value = manifests.collect();
     let spec = json!({"manifests": manifests, "artifact": artifact, "rolloutStrategy": {"canary": {"steps": []}}});
     let metadata = ObjectMeta { name: Some(name), uid: Some(uid), ..ObjectMeta::default() };

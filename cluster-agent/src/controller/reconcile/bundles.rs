@@ -80,7 +80,7 @@ impl BundleStore {
         Ok(objects)
     }
 
-    /// Tells the cache which objects the stored bundles include, so that no rollout prunes an object of another one that
+    /// Records in the cache which objects the stored bundles include, so that no rollout prunes an object of another one that
     /// this process has not reconciled yet.
     pub async fn index_all(&self) -> Result<(), cluster::Error> {
         for request in self.cache.unindexed_bundles() {
