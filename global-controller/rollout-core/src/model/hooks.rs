@@ -9,7 +9,7 @@ use crate::common::format;
 
 /// The maximum length of a hook's display name. The names of excluded hooks are not validated.
 const MAX_NAME_CHARS: usize = 253;
-const SEMANTICS_NOTE: &str = "upgrade hooks run on clusters where the objects exist, and install hooks elsewhere; a rollback or a drift repair runs no hook and undoes none";
+const SEMANTICS_NOTE: &str = "upgrade hooks run on clusters where the objects exist, even if no object changes, and install hooks elsewhere; a rollback or a drift repair runs no hook and undoes none";
 
 /// The hooks of a payload by display name, such as "Job shop/migrate".
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
