@@ -41,7 +41,6 @@ enum Check {
     Artifact,
     Agentless,
     Rbac,
-    Secret,
 }
 
 /// An approval that a run waits for: the stage, the step, and the number of members that are updated by then.
@@ -61,7 +60,7 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 14] = [
     ("queue.yaml", Check::Image),
     ("rbac.yaml", Check::Rbac),
     ("rollback.yaml", Check::Image),
-    ("secrets.yaml", Check::Secret),
+    ("secrets.yaml", Check::Succeeds),
     // Last, because it briefly adds a member that the other examples would select.
     ("agentless.yaml", Check::Agentless),
 ];
@@ -185,7 +184,6 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
             Check::ArgoCd => check_argo_cd(playground, &name).await,
             Check::Agentless => check_agentless(playground).await,
             Check::Rbac => check_rbac(playground).await,
-            Check::Secret => drop(wait_for_phase(playground, &name, Phase::Succeeded).await),
         }
         hub.ok_with_input(&["delete", "--timeout=100s", "-f", "-"], &manifest).await.unwrap();
         for member in playground.member_names() {
