@@ -14,7 +14,7 @@ use crate::apply::state_machine::NO_PREVIOUS_STATE;
 use crate::cluster::assignment::Assignment;
 use crate::cluster::objects;
 use crate::cluster::scale::ReplicasPath;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use crate::health::live_objects::{Comparison, LiveObject};
 
 /// Message for an assignment that has no manifests.
@@ -65,7 +65,7 @@ pub struct DesiredObject {
     /// The reference to the object.
     pub object: ObjectRef,
     /// The manifest to apply.
-    pub manifest: Packed,
+    pub manifest: PackedJson,
     /// The kinds that the manifest declares in a `names` field, as CRDs and CRD templates do.
     pub declared_kinds: Vec<String>,
     /// Hash of the manifest.
@@ -74,7 +74,7 @@ pub struct DesiredObject {
     pub replicas: ReplicasPath,
     /// The fields to set and their values: the previous values in a rollback, or the rollout's field patch. If `None`,
     /// the whole manifest is applied.
-    pub fields: Option<(Packed<FieldSet>, Packed)>,
+    pub fields: Option<(PackedJson<FieldSet>, PackedJson)>,
     /// True if the rollout patches fields of an object that must already exist.
     pub is_field_patch: bool,
     /// The replica count with which to recreate a deleted object, if `fields` does not include it.
@@ -87,7 +87,7 @@ impl DesiredObject {
     pub(crate) fn from_manifest(manifest: &Manifest) -> Self {
         let (object, manifest) = (manifest.object(), normalize::normalize_manifest(&manifest.0));
         let replicas = ReplicasPath::default();
-        let (declared_kinds, manifest) = (declared_kinds(&manifest), Packed::new(manifest));
+        let (declared_kinds, manifest) = (declared_kinds(&manifest), PackedJson::new(manifest));
         let manifest_hash = short_sha256(&manifest.json());
         Self {
             declared_kinds,
@@ -103,9 +103,9 @@ impl DesiredObject {
     }
 
     /// Creates a desired object that sets only the fields in `set` to `values`.
-    pub(crate) fn from_fields(object: &ObjectRef, set: Packed<FieldSet>, values: Packed) -> Self {
+    pub(crate) fn from_fields(object: &ObjectRef, set: PackedJson<FieldSet>, values: PackedJson) -> Self {
         let manifest = objects::manifest(object, &values.unpack());
-        let (declared_kinds, manifest) = (declared_kinds(&manifest), Packed::new(manifest));
+        let (declared_kinds, manifest) = (declared_kinds(&manifest), PackedJson::new(manifest));
         Self {
             object: object.clone(),
             declared_kinds,

@@ -15,7 +15,7 @@ use crate::apply::state_machine::LiveState;
 use crate::cluster::assignment::Assignment;
 use crate::cluster::scale::ReplicasPath;
 use crate::cluster::workload::Workload;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::Readiness;
 use crate::health::{Health, has_outdated_pods};
@@ -35,7 +35,7 @@ pub struct ManifestDiff<'a> {
     /// The live objects.
     pub live_objects: &'a LiveObjects,
     /// The result of a forced dry-run apply for each existing object that is out of sync.
-    pub predicted: &'a BTreeMap<ObjectRef, Packed>,
+    pub predicted: &'a BTreeMap<ObjectRef, PackedJson>,
     /// The rollout's field manager.
     pub manager: &'a str,
 }
@@ -78,7 +78,7 @@ impl ManifestDiff<'_> {
             if self.desired.to_prune.iter().any(|object| object.is_same(&saved.object)) {
                 let replica_count = |object: Value| ReplicasPath::default().find(&object).cloned();
                 let is_replica_count_saved =
-                    saved.fields.as_ref().map(Packed::unpack).and_then(replica_count).is_some();
+                    saved.fields.as_ref().map(PackedJson::unpack).and_then(replica_count).is_some();
                 saved.replicas =
                     self.live_objects.value(&saved.object).and_then(replica_count).filter(|_| !is_replica_count_saved);
             }

@@ -21,7 +21,7 @@ use crate::apply::{Applier, state_machine};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::{self, limits, objects};
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use staged::PendingObject;
 use tokio::sync::Semaphore;
 
@@ -33,7 +33,7 @@ const MAX_CONCURRENT_BYTES: u32 = 512 * 1024;
 #[derive(Debug)]
 pub(super) struct PlannedAdoption {
     /// The managed fields to write before applying, or `None` if they need no change.
-    pub(super) managed_fields: Option<Packed>,
+    pub(super) managed_fields: Option<PackedJson>,
     /// True if the apply removes fields outside the metadata.
     pub(super) removes_content: bool,
 }
@@ -42,7 +42,7 @@ pub(super) struct PlannedAdoption {
 #[derive(Debug, Default)]
 pub(super) struct DryRunResults {
     /// The predicted state of each existing object, with conflicts forced.
-    pub(super) predicted: BTreeMap<ObjectRef, Packed>,
+    pub(super) predicted: BTreeMap<ObjectRef, PackedJson>,
     /// The adoption plan for each existing object: which fields the rollout takes over from other managers.
     pub(super) adoptions: BTreeMap<ObjectRef, PlannedAdoption>,
     /// Objects that the API server may accept once their dependencies in this change are applied.
@@ -63,7 +63,7 @@ impl DryRunResults {
 /// The dry-run result for one object.
 #[derive(Default)]
 struct DryRunResult {
-    predicted: Option<Packed>,
+    predicted: Option<PackedJson>,
     adoption: Option<PlannedAdoption>,
     pending: Option<PendingObject>,
     conflicts: Option<String>,
@@ -125,7 +125,7 @@ impl Applier {
         };
         if ctx.desired.is_rollback {
             // Nothing blocks a rollback. This dry run only identifies drift.
-            let predicted = self.dry_run_apply(ctx, (target, &kind), true).await.ok().map(Packed::new);
+            let predicted = self.dry_run_apply(ctx, (target, &kind), true).await.ok().map(PackedJson::new);
             return Ok(DryRunResult { predicted, ..DryRunResult::default() });
         }
         if !ctx.assignment.sets_only_cron_job_images(object)
@@ -180,7 +180,7 @@ impl Applier {
         let is_schema_mismatch = first_response.as_ref().err().is_some_and(|error| error.schema_mismatch().is_some());
         let response =
             if has_conflicts { self.dry_run_apply(ctx, object_and_kind, true).await } else { first_response };
-        let response = response.map(Packed::new);
+        let response = response.map(PackedJson::new);
         // 2. Predict the object that the manifest alone would create. Nothing is created.
         let predicted_new = match self.dry_run_create(ctx, object_and_kind).await {
             Ok(predicted_new) => predicted_new,
@@ -226,7 +226,7 @@ impl Applier {
         // can be in the way.
         let has_obstacles = adoption.managed_fields.is_some() || has_conflicts || !removals.is_empty();
         let response = match (response, predicted_new) {
-            (_, Some(predicted_new)) if with_unified_versions.is_some() => Ok(Some(Packed::new(predicted_new))),
+            (_, Some(predicted_new)) if with_unified_versions.is_some() => Ok(Some(PackedJson::new(predicted_new))),
             // The error was caused by stale fields that are mutually exclusive with the manifest's, such as
             // `rollingUpdate` with the `Recreate` strategy. They are removed before the real apply.
             (Err(error), Some(predicted_new))
@@ -235,13 +235,13 @@ impl Applier {
                     && !adoption.stale_if_forced.is_empty()
                     && !is_immutable_error(&error) =>
             {
-                Ok(Some(Packed::new(predicted_new)))
+                Ok(Some(PackedJson::new(predicted_new)))
             }
             (response, _) => response.map(Some),
         };
         // 6. Build the result: the prediction or rejection, the conflict messages and the adoption plan.
         let mut result = ctx.classify_dry_run(target, response)?;
-        let predicted = result.predicted.as_ref().filter(|_| has_conflicts).map(Packed::unpack);
+        let predicted = result.predicted.as_ref().filter(|_| has_conflicts).map(PackedJson::unpack);
         let predicted = predicted.as_ref().unwrap_or(live);
         let mut messages: Vec<String> =
             conflicts.iter().map(|field| rejections::describe_conflict(field, live, predicted)).collect();
@@ -256,7 +256,7 @@ impl Applier {
         }
         adoption.stale_fields.remove(&["metadata"]);
         result.adoption = Some(PlannedAdoption {
-            managed_fields: adoption.managed_fields.map(|entries| Packed::new(entries.into())),
+            managed_fields: adoption.managed_fields.map(|entries| PackedJson::new(entries.into())),
             removes_content: !adoption.stale_fields.is_empty(),
         });
         Ok(result)
@@ -346,7 +346,7 @@ impl SyncContext<'_> {
     fn classify_dry_run(
         &self,
         target: &DesiredObject,
-        response: Result<Option<Packed>, cluster::Error>,
+        response: Result<Option<PackedJson>, cluster::Error>,
     ) -> Result<DryRunResult, Error> {
         let object = &target.object;
         let error = match response {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::field_set::{FieldSet, entry_string, managed_entries};
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use crate::health::live_objects::LiveObject;
 
 /// The maximum number of references in an assignment and its stored state. A rollback lists each of a payload's 1,000
@@ -88,9 +88,9 @@ pub struct SavedObject {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,
     /// The captured fields.
-    pub set: Packed<FieldSet>,
+    pub set: PackedJson<FieldSet>,
     /// The object projected onto `set`, or null if it did not exist.
-    pub fields: Option<Packed>,
+    pub fields: Option<PackedJson>,
     /// The replica count of an object that may be deleted, if the rollout did not own that field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<Value>,
@@ -121,9 +121,9 @@ impl SavedObject {
     /// Captures the fields in `set` from a live object.
     pub fn capture(object: &ObjectRef, live: Option<&Value>, set: FieldSet, ready: bool) -> Self {
         // A Secret is saved as missing, so that a rollback does not restore it. Pruning never finds it either.
-        let fields = live.filter(|_| !object.is_secret()).map(|live| Packed::new(set.project(live)));
+        let fields = live.filter(|_| !object.is_secret()).map(|live| PackedJson::new(set.project(live)));
         let (uid, ready) = (live.map(uid), ready && live.is_some());
-        Self { object: object.clone(), uid, set: Packed::new(set), fields, replicas: None, ready }
+        Self { object: object.clone(), uid, set: PackedJson::new(set), fields, replicas: None, ready }
     }
 
     /// Adds fields that are captured for the first time. Previously captured fields keep their values.
@@ -134,15 +134,15 @@ impl SavedObject {
         let (before, captured) = (self.set.unpack(), current.set.unpack());
         let (added, set) = (captured.minus(&before), before.union(&captured));
         if let Some(live) = current.fields.as_ref().filter(|_| !added.is_empty()) {
-            *fields = Packed::new(set.merge(&fields.unpack(), &added.project(&live.unpack())));
+            *fields = PackedJson::new(set.merge(&fields.unpack(), &added.project(&live.unpack())));
         }
-        self.set = Packed::new(set);
+        self.set = PackedJson::new(set);
     }
 }
 
 /// Returns the snapshot ID: a hash of the captured field values and of which objects are missing.
 pub fn id(objects: &[SavedObject]) -> String {
-    let hash = |fields: &Packed| short_sha256(&fields.json());
+    let hash = |fields: &PackedJson| short_sha256(&fields.json());
     let mut all: Vec<_> = objects.iter().map(|saved| (&saved.object, saved.fields.as_ref().map(hash))).collect();
     all.sort_by_key(|(object, _)| *object);
     // Serializing plain data cannot fail. Map keys are sorted, so the hash is stable.

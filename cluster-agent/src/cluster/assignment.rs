@@ -16,7 +16,7 @@ use crds::{
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 
 /// The annotation with the hash of the spec as sent by the hub. A mismatch means that the API server pruned a field
 /// unknown to its CRD, or that a user edited the spec.
@@ -88,7 +88,7 @@ pub struct FinishedJob {
 }
 
 /// The objects of a bundle and their manifests, in order.
-pub type BundledObjects = Arc<[(ObjectRef, Packed)]>;
+pub type BundledObjects = Arc<[(ObjectRef, PackedJson)]>;
 
 /// An assignment together with the state that the agent needs to reconcile it.
 #[derive(Clone, Debug, PartialEq)]

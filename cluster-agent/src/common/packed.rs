@@ -13,13 +13,13 @@ use serde_json::value::RawValue;
 /// Parsed JSON takes 5 to 30 times its length, and a reconcile has about five versions of each object. Collections of
 /// objects therefore hold packed values, and only the object in use is unpacked.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Packed<T = Value> {
+pub struct PackedJson<T = Value> {
     compressed: Arc<[u8]>,
     json_len: usize,
     unpacked: PhantomData<T>,
 }
 
-impl<T> Packed<T> {
+impl<T> PackedJson<T> {
     fn from_json(json: &str) -> Self {
         let compressed = lz4_flex::block::compress(json.as_bytes()).into();
         Self { compressed, json_len: json.len(), unpacked: PhantomData }
@@ -38,7 +38,7 @@ impl<T> Packed<T> {
     }
 }
 
-impl<T: From<Value> + Into<Value>> Packed<T> {
+impl<T: From<Value> + Into<Value>> PackedJson<T> {
     /// Packs a value.
     pub fn new(value: T) -> Self {
         Self::from_json(&value.into().to_string())
@@ -58,19 +58,19 @@ impl<T: From<Value> + Into<Value>> Packed<T> {
     }
 }
 
-impl<T> fmt::Debug for Packed<T> {
+impl<T> fmt::Debug for PackedJson<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.json())
     }
 }
 
-impl<T> Serialize for Packed<T> {
+impl<T> Serialize for PackedJson<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         RawValue::from_string(self.json()).map_err(serde::ser::Error::custom)?.serialize(serializer)
     }
 }
 
-impl<'de, T> Deserialize<'de> for Packed<T> {
+impl<'de, T> Deserialize<'de> for PackedJson<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(Self::from_json(&Value::deserialize(deserializer)?.to_string()))
     }

@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::readiness::Readiness;
 use crate::cluster::objects::is_terminating;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 
 /// A live object and its readiness.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LiveObject {
     /// The object, including its managed fields.
-    pub value: Packed,
+    pub value: PackedJson,
     /// The object's `metadata.uid`.
     pub uid: String,
     /// True if the object is being deleted.
@@ -43,7 +43,7 @@ impl LiveObject {
         Self {
             uid: value["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
             is_terminating: is_terminating(&value),
-            value: Packed::new(value),
+            value: PackedJson::new(value),
             readiness,
             is_partial: false,
             comparison: OnceLock::new(),

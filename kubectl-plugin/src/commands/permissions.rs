@@ -83,7 +83,9 @@ async fn add_file(requirements: &mut Requirements, file: &str, arguments: &Permi
             let registry =
                 configure_registry(&artifact.url, arguments.plain_http, arguments.ca_file.as_deref()).await?;
             let layer = registry.pull(&artifact.url, &artifact.digest).await;
-            let bundle = oci_artifact::unpack(&layer.with_context(|| format!("failed to pull {artifact}"))?)?;
+            let bundle = oci_artifact::unpack(
+                &layer.with_context(|| format!("failed to pull {artifact} (without TLS, add --plain-http)"))?,
+            )?;
             for manifest in bundle.manifests() {
                 requirements.add_manifest(&manifest?)?;
             }

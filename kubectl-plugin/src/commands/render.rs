@@ -66,7 +66,7 @@ async fn render_manifests(arguments: &RenderArguments) -> Result<Vec<Manifest>> 
 async fn push_artifact(url: &str, options: &RegistryOptions, manifests: &[Manifest]) -> Result<Artifact> {
     let registry = configure_registry(url, options.plain_http, options.ca_file.as_deref()).await?;
     let pushed = registry.push(url, oci_artifact::pack(manifests)?).await;
-    let (url, digest) = pushed.with_context(|| format!("failed to push to {url}"))?;
+    let (url, digest) = pushed.with_context(|| format!("failed to push to {url} (without TLS, add --plain-http)"))?;
     let objects: Vec<_> = manifests.iter().map(Manifest::object).collect();
     let Scopes { namespaces, kinds } = Scopes::from_objects(&objects);
     let artifact = Artifact { url, digest, namespaces, kinds };

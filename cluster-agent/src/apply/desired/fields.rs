@@ -9,7 +9,7 @@ use super::{DesiredObject, DesiredObjects};
 use crate::apply::field_set::FieldSet;
 use crate::apply::field_set::path::{FieldPath, PathStep};
 use crate::cluster::assignment::Assignment;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use crate::health::live_objects::LiveObjects;
 use crate::health::readiness::{items_at, string_at};
 
@@ -25,7 +25,7 @@ pub(super) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, St
     }
     Ok(DesiredObject {
         is_field_patch: true,
-        ..DesiredObject::from_fields(&fields.object, Packed::new(set), Packed::new(values))
+        ..DesiredObject::from_fields(&fields.object, PackedJson::new(set), PackedJson::new(values))
     })
 }
 

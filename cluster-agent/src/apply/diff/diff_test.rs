@@ -21,7 +21,7 @@ struct Case {
     reported: Option<(ReportOutcome, Option<&'static str>)>,
     state: ManifestState,
     live_objects: LiveObjects,
-    predicted: BTreeMap<ObjectRef, Packed>,
+    predicted: BTreeMap<ObjectRef, PackedJson>,
 }
 
 impl Case {
@@ -43,7 +43,7 @@ impl Case {
             fields_hash: Some(owned_fields_hash(&as_applied, OWN_MANAGER)),
             ..created_entry("a")
         });
-        case.predicted.insert(config_map_ref("a"), Packed::new(as_applied));
+        case.predicted.insert(config_map_ref("a"), PackedJson::new(as_applied));
         case
     }
 
@@ -90,7 +90,7 @@ fn rule_13_objects_are_applied_only_over_observed_state() {
         &[config_map("a", json!({"x": "1"})), config_map("b", json!({}))],
         &[("a", Some(existing)), ("b", None)],
     );
-    case.predicted.insert(config_map_ref("a"), Packed::new(owned_config_map("a", "u1", json!({"x": "1"}))));
+    case.predicted.insert(config_map_ref("a"), PackedJson::new(owned_config_map("a", "u1", json!({"x": "1"}))));
     let mut observe = Case { assignment: case.assignment.clone(), ..case };
     observe.assignment.spec.intent = Intent::Observe;
     let assessment = observe.assessment();
@@ -133,7 +133,7 @@ fn rule_20_terminating_object_counts_as_missing() {
     let observe_live = |live: Option<Value>| {
         let mut case = Case::new(&[config_map("a", json!({"x": "1"}))], &[("a", live)]);
         case.assignment.spec.intent = Intent::Observe;
-        case.predicted.insert(config_map_ref("a"), Packed::new(existing.clone()));
+        case.predicted.insert(config_map_ref("a"), PackedJson::new(existing.clone()));
         if let Some((_, Some(live))) = case.live_objects.0.first_mut() {
             live.readiness = readiness::readiness(&live.value.unpack());
         }

@@ -8,7 +8,7 @@ use crate::apply::errors::Error;
 use crate::apply::snapshot::{ManifestState, SavedObject};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 
 impl Applier {
     /// Returns the state that the assignment inherits, unless `own` already has the snapshot or the snapshot is lost.
@@ -67,6 +67,6 @@ impl SyncContext<'_> {
         };
         let adoption = self.dry_runs.adoptions.get(&target.object);
         adoption.is_none_or(|adoption| !adoption.removes_content)
-            && current.fields == Some(Packed::new(current.set.unpack().project(&predicted.unpack())))
+            && current.fields == Some(PackedJson::new(current.set.unpack().project(&predicted.unpack())))
     }
 }

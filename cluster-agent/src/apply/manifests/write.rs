@@ -16,7 +16,7 @@ use crate::cluster::discovery::Kind;
 use crate::cluster::objects::{self, ApplyOptions, is_terminating};
 use crate::cluster::{self, limits};
 use crate::common::clock::now;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use crate::health::live_objects::LiveObject;
 use crate::health::readiness::{self, Readiness};
 
@@ -90,7 +90,7 @@ impl Applier {
                 ctx.live_objects.insert(object, Some(live));
             }
             match limits::hold_packed(self.dry_run_apply(ctx, (&target, &kind), ctx.forces_conflicts(&target))).await {
-                Ok(predicted) => drop(ctx.dry_runs.predicted.insert(object.clone(), Packed::new(predicted))),
+                Ok(predicted) => drop(ctx.dry_runs.predicted.insert(object.clone(), PackedJson::new(predicted))),
                 Err(error) if !ctx.find_dependencies(object, &error).is_empty() => {}
                 Err(error) => match SyncError::classify(object, error.into()) {
                     SyncError::Rejected(rejection) => rejected.push(rejection.to_string()),

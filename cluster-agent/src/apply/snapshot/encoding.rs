@@ -9,7 +9,7 @@ use super::{ManifestState, SavedObject};
 use crate::apply::field_set::FieldSet;
 use crate::cluster::chunks;
 use crate::cluster::limits::{self, MIB};
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 
 /// The maximum length of all lines. Field sets can make a snapshot three times as long as its 8 MiB of objects, and the
 /// objects of superseded revisions add to that.
@@ -47,7 +47,7 @@ pub(super) fn decompress(bytes: &[u8]) -> io::Result<ManifestState> {
 /// Returns the approximate length of a state as JSON, without unpacking its objects.
 pub(super) fn json_len(state: &ManifestState) -> usize {
     let (mut state, mut packed) = (state.clone(), 0);
-    let empty = Packed::new(FieldSet::default());
+    let empty = PackedJson::new(FieldSet::default());
     for saved in state.snapshot.iter_mut().flat_map(|snapshot| &mut snapshot.objects) {
         packed += std::mem::replace(&mut saved.set, empty.clone()).json_len();
         packed += saved.fields.take().map_or(0, |fields| fields.json_len());

@@ -53,7 +53,7 @@ fn rule_13_snapshot_keeps_first_values_and_adds_new_fields() {
     state.save_snapshot(Some("before"), (id(&current), &current), true);
     let snapshot = state.snapshot("before").unwrap();
     let fields: Vec<Option<Value>> =
-        snapshot.objects.iter().map(|saved| saved.fields.as_ref().map(Packed::unpack)).collect();
+        snapshot.objects.iter().map(|saved| saved.fields.as_ref().map(PackedJson::unpack)).collect();
     let data = |data: Value| Some(json!({ "data": data }));
     // "y" was absent before and stays absent in the snapshot.
     assert_eq!(fields, [data(json!({"x": "old", "z": "as it was"})), None, data(json!({"x": "1"}))]);

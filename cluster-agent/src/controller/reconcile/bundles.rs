@@ -12,7 +12,7 @@ use crate::cluster::assignment_cache::{AssignmentCache, object_id};
 use crate::cluster::chunks::{ChunkStore, Head};
 use crate::cluster::{self, limits};
 use crate::common::logging::with_causes;
-use crate::common::packed::Packed;
+use crate::common::packed::PackedJson;
 use crate::hub::HubClient;
 
 /// The key of the [`BundleRequest::content_id`] in the head.
@@ -117,7 +117,10 @@ fn object_ids(head: &Head) -> BTreeSet<u64> {
 }
 
 fn unpack(bundle: &ManifestBundle) -> Result<BundledObjects, BundleError> {
-    bundle.manifests().map(|manifest| manifest.map(|manifest| (manifest.object(), Packed::new(manifest.0)))).collect()
+    bundle
+        .manifests()
+        .map(|manifest| manifest.map(|manifest| (manifest.object(), PackedJson::new(manifest.0))))
+        .collect()
 }
 
 fn unavailable(error: impl std::error::Error + 'static) -> Error {
