@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+0da19125
+    rollout.example.com/release: 0.1.0+66b71a5b
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1805,7 +1805,7 @@ spec:
               reason: FieldValueInvalid
               rule: '!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))'
             - fieldPath: .artifact
-              message: artifact is mutually exclusive with workload and manifests
+              message: artifact is mutually exclusive with workload and manifests; if undo set the other field, use kubectl replace
               reason: FieldValueInvalid
               rule: '!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))'
             - fieldPath: .artifact
