@@ -76,6 +76,13 @@ impl ManifestDiff<'_> {
         for saved in &mut saved_objects {
             // A pruned object may be deleted, and a rollback must recreate it with the same replica count.
             if self.desired.to_prune.iter().any(|object| object.is_same(&saved.object)) {
+                // The object also needs the fields that an earlier rollback restored.
+                if saved.fields.is_some()
+                    && let Some(live) = &self.live_objects.value(&saved.object)
+                {
+                    let set = saved.set.unpack().union(&FieldSet::patched_by(self.manager, live));
+                    *saved = SavedObject::capture(&saved.object, Some(live), set, saved.ready);
+                }
                 let replica_count = |object: Value| ReplicasPath::default().find(&object).cloned();
                 let is_replica_count_saved =
                     saved.fields.as_ref().map(PackedJson::unpack).and_then(replica_count).is_some();

@@ -63,6 +63,16 @@ impl FieldSet {
         Some(set)
     }
 
+    /// Returns the fields that `manager` owns through patches instead of applies, such as those that a rollback restored.
+    pub fn patched_by(manager: &str, object: &Value) -> Self {
+        let own = managed_entries(object).filter(|entry| {
+            entry_string(entry, "manager") == manager
+                && entry_string(entry, "operation") == "Update"
+                && is_same_version(entry, object)
+        });
+        own.map(entry_fields).reduce(|all, set| all.union(&set)).unwrap_or_default().without_identity()
+    }
+
     /// Removes identity fields, the status and the [`ROLLOUT_LABEL`] label.
     fn without_identity(mut self) -> Self {
         for name in ["apiVersion", "kind", "status"] {

@@ -114,6 +114,10 @@ async fn large_artifact_is_installed_upgraded_repaired_and_rolled_back() {
     let stored = in_agent_namespace(&playground, EAST, &["get", "configmaps"]).await;
     assert!(stored.contains("cluster-agent-chunk-") && !stored.contains("cluster-agent-bundle-"), "{stored}");
 
+    playground.plugin().ok(&["rollback", NAME, "--reason=pruned too much"]).await.unwrap();
+    wait_for_run(&playground, 4, Phase::RolledBack).await;
+    assert_version(&playground, 2).await;
+
     delete_and_withdraw(&playground, NAME).await;
     for member in [EAST, WEST] {
         let chunks = ["get", "configmaps", "-A", "-l=rollout.example.com/chunk-of", "-o=name"];
