@@ -167,17 +167,15 @@ impl DesiredObject {
 
     /// Compares the live object with this state, or returns the result that the object has cached.
     pub(crate) fn compare(&self, live: &LiveObject, manager: &str) -> Comparison {
+        // A snapshot can have the same manifest as the payload, but is compared by its fields.
+        let desired = (self.manifest_hash.clone(), self.fields.as_ref().map(|(set, _)| short_sha256(&set.json())));
         let compute = || {
             let live = live.value.unpack();
             let fields_match = self.unpack_fields().is_some_and(|(set, values)| set.project(&live) == values);
-            Comparison {
-                manifest_hash: self.manifest_hash.clone(),
-                fields_hash: self.fields_hash(&live, manager),
-                fields_match,
-            }
+            Comparison { desired: desired.clone(), fields_hash: self.fields_hash(&live, manager), fields_match }
         };
         let cached = live.comparison.get_or_init(compute);
-        if cached.manifest_hash == self.manifest_hash { cached.clone() } else { compute() }
+        if cached.desired == desired { cached.clone() } else { compute() }
     }
 
     /// Hashes the live values of the fields that the rollout set or restored, for drift detection.

@@ -29,8 +29,8 @@ pub struct LiveObject {
 /// The result of comparing a live object with a desired state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comparison {
-    /// The hash of the desired manifest.
-    pub manifest_hash: String,
+    /// The hash of the desired manifest, and that of its field set if it has one.
+    pub desired: (String, Option<String>),
     /// The hash of the live values of the rollout's fields.
     pub fields_hash: String,
     /// True if the desired state consists of individual fields, and they have their values.
