@@ -113,6 +113,7 @@ fn artifact_rollout(generation: i64, digest: i64, namespace: &str) -> ClusterSco
     object.spec.artifact =
         Some(crds::Artifact { url, digest, namespaces: [namespace.to_owned()].into(), kinds: [].into() });
     object.spec.workload = None;
+    object.metadata.resource_version = Some(generation.to_string());
     object
 }
 
