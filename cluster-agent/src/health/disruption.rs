@@ -227,10 +227,10 @@ impl PodClassifier<'_> {
 /// Returns true if an object's controller reports a failure. The object's own progress deadline does not count, because
 /// that condition can be stale, and the rollout's deadline applies instead.
 fn has_failed(live: &LiveObject) -> bool {
-    let timed_out =
-        condition(&live.value.unpack(), "Progressing").is_some_and(|item| item.reason == "ProgressDeadlineExceeded");
+    let object = live.value.unpack();
+    let timed_out = condition(&object, "Progressing").is_some_and(|item| item.reason == "ProgressDeadlineExceeded");
     // Argo CD reports `Degraded` for a workload's own deadline, and while an autoscaler has no metrics for new pods.
-    let is_inconclusive = timed_out || is_synced_application(&live.value.unpack());
+    let is_inconclusive = timed_out || is_synced_application(&object);
     live.is_terminating || (matches!(live.readiness, Readiness::Failed(_)) && !is_inconclusive)
 }
 

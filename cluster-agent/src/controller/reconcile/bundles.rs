@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::{BundleError, BundleRequest, ManifestBundle};
+use crds::{BundleError, BundleRequest, ManifestBundle, Manifests};
 
 use super::slots::{Lane, Slots};
 use crate::apply::errors::Error;
@@ -21,8 +21,6 @@ const CONTENT_KEY: &str = "content";
 const JSON_BYTES_KEY: &str = "jsonBytes";
 /// The key of the space-separated [`object_id`] of each object.
 const OBJECTS_KEY: &str = "objects";
-/// The length of JSON, and the number of objects, up to which a bundle costs no more than inline manifests.
-const MAX_SMALL: (usize, usize) = (192 * 1024, 100);
 
 /// Stores the latest bundle of each rollout.
 pub struct BundleStore {
@@ -104,7 +102,8 @@ impl BundleStore {
 /// Returns true if a stored bundle exceeds the limits of inline manifests.
 pub fn is_large(head: &Head) -> bool {
     let json_bytes = head.get(JSON_BYTES_KEY).and_then(|bytes| bytes.parse::<usize>().ok());
-    json_bytes.is_none_or(|bytes| bytes > MAX_SMALL.0) || object_ids(head).len() > MAX_SMALL.1
+    json_bytes.is_none_or(|bytes| bytes > Manifests::MAX_INLINE_BYTES)
+        || object_ids(head).len() > Manifests::MAX_INLINE_OBJECTS
 }
 
 fn is_requested(head: &Head, request: &BundleRequest) -> bool {

@@ -105,6 +105,13 @@ pub struct Manifests {
 }
 
 impl Manifests {
+    /// The maximum number of objects in `spec.manifests`.
+    pub const MAX_INLINE_OBJECTS: usize = 100;
+    /// The maximum size of `spec.manifests` as compact JSON, in bytes.
+    pub const MAX_INLINE_BYTES: usize = 192 * 1024;
+    /// The maximum memory that `spec.manifests` takes when parsed, in bytes.
+    pub const MAX_INLINE_PARSED_BYTES: usize = 8 * 1024 * 1024;
+
     /// Summarizes an artifact. `objects` is empty until the artifact has been read.
     pub fn of_artifact(artifact: &Artifact) -> Self {
         Self { objects: Vec::new().into(), hash: artifact.hash(), artifact: Some(artifact.clone().into()) }

@@ -8,7 +8,7 @@ use super::problem::{Problem, ProblemScope};
 /// member's stored previous state. The parsed size is 42 times as much; a CRD without descriptions takes about 20 times.
 pub const MANIFESTS_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "spec.manifests",
-    size: JsonSize::kibibytes(192, 8 * 1024),
+    size: JsonSize { bytes: crds::Manifests::MAX_INLINE_BYTES, parsed: crds::Manifests::MAX_INLINE_PARSED_BYTES },
     fix: "publish the manifests as an artifact (spec.artifact)",
 };
 /// The limit on the overrides. All replicas keep them parsed, once for each payload in the history.

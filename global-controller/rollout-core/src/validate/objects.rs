@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundle, ObjectRef, Override, Scopes};
+use crds::{
+    Artifact, ClusterScopeRolloutSpec, HookEvent, Manifest, ManifestBundle, Manifests, ObjectRef, Override, Scopes,
+};
 
 use super::Problems;
 use super::manifests::{MAX_NAME_BYTES, check_manifest};
@@ -11,9 +13,6 @@ use crate::common::format;
 use crate::model::hooks::HookSummary;
 use crate::model::manifests::{OBJECT_LIMIT, apply_patch};
 use crate::{FieldLimit, JsonSize, MANIFESTS_LIMIT, Problem, ProblemScope, Target};
-
-/// The maximum number of inline objects.
-const MAX_INLINE_OBJECTS: usize = 100;
 
 /// The limit on the objects of an artifact, with patches. Only one of them is parsed at a time.
 const ARTIFACT_LIMIT: FieldLimit<'static> = FieldLimit {
@@ -83,8 +82,8 @@ struct ObjectPass<'a> {
 impl ObjectPass<'_> {
     fn check_inline(&mut self, manifests: &[Manifest]) {
         let (field, count) = (self.limit.field, manifests.len());
-        self.problems.check_count(field, count, 0..=MAX_INLINE_OBJECTS, "must have at most 100 objects");
-        if self.problems.check_size(self.limit, self.total) && count <= MAX_INLINE_OBJECTS {
+        self.problems.check_count(field, count, 0..=Manifests::MAX_INLINE_OBJECTS, "must have at most 100 objects");
+        if self.problems.check_size(self.limit, self.total) && count <= Manifests::MAX_INLINE_OBJECTS {
             for (index, manifest) in manifests.iter().enumerate() {
                 self.check_object(&format!("{field}[{index}]"), manifest);
             }

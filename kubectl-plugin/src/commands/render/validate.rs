@@ -1,13 +1,9 @@
 //! Checks rendered objects before they are printed or pushed. No message contains the value of a field.
 
 use anyhow::{Result, bail, ensure};
-use crds::{BundleError, Manifest, ManifestBundle};
+use crds::{BundleError, Manifest, ManifestBundle, Manifests};
 use serde_json::Value;
 
-/// The hub's limits on `spec.manifests`: objects, bytes of JSON, and bytes of memory when parsed.
-const MAX_INLINE_OBJECTS: usize = 100;
-const MAX_INLINE_BYTES: usize = 192 * 1024;
-const MAX_INLINE_PARSED_BYTES: usize = 8 * 1024 * 1024;
 /// `kubectl apply` copies the rollout into an annotation. All annotations share 256 KiB, of which this leaves 4 KiB.
 const MAX_LAST_APPLIED_BYTES: usize = 252 * 1024;
 
@@ -98,11 +94,11 @@ pub(super) fn check_inline_size(manifests: &[Manifest], rollout: &Value) -> Resu
     let json = serde_json::to_string(manifests)?;
     // kubectl escapes each of these characters with six bytes.
     let escaped_size = |json: &str| json.len() + 5 * json.matches(['<', '>', '&']).count();
-    let excess = if manifests.len() > MAX_INLINE_OBJECTS {
-        format!("{} objects, maximum {MAX_INLINE_OBJECTS}", manifests.len())
-    } else if json.len() > MAX_INLINE_BYTES {
-        format!("{} KiB as JSON, maximum {} KiB", json.len().div_ceil(1024), MAX_INLINE_BYTES / 1024)
-    } else if crds::parsed_size(json.as_bytes()) > MAX_INLINE_PARSED_BYTES {
+    let excess = if manifests.len() > Manifests::MAX_INLINE_OBJECTS {
+        format!("{} objects, maximum {}", manifests.len(), Manifests::MAX_INLINE_OBJECTS)
+    } else if json.len() > Manifests::MAX_INLINE_BYTES {
+        format!("{} KiB as JSON, maximum {} KiB", json.len().div_ceil(1024), Manifests::MAX_INLINE_BYTES / 1024)
+    } else if crds::parsed_size(json.as_bytes()) > Manifests::MAX_INLINE_PARSED_BYTES {
         "more than 8 MiB of memory when parsed".to_owned()
     } else if escaped_size(&json) + escaped_size(&rollout.to_string()) > MAX_LAST_APPLIED_BYTES {
         "it does not fit in the last-applied-configuration annotation of kubectl apply".to_owned()
