@@ -18,6 +18,8 @@ use tracing::Instrument as _;
 
 use self::reconcile::bundles::BundleStore;
 use self::reconcile::slots::Slots;
+use crate::analysis::QueryRunner;
+use crate::analysis::prometheus::MemberPrometheus;
 use crate::apply::Applier;
 use crate::apply::contention::DriftRepairs;
 use crate::apply::policy::Policy;
@@ -45,7 +47,6 @@ use crate::hub::admission::Admission;
 use crate::hub::identity::CertificateManager;
 use crate::hub::outbox::Outbox;
 use crate::hub::problems::ProblemReporter;
-use crate::hub::prometheus_query::{MemberPrometheus, QueryRunner};
 use crate::hub::resync::Resync;
 use crate::hub::stream::AssignmentStream;
 use crate::hub::{HubClient, heartbeat};
@@ -300,7 +301,10 @@ impl MemberController {
             outbox: Arc::clone(&self.outbox),
             cache: Arc::clone(&self.cache),
             resync: Arc::clone(&self.resync),
-            query_runner: Arc::clone(&self.query_runner),
+            on_query: {
+                let runner = Arc::clone(&self.query_runner);
+                Arc::new(move |batch| runner.spawn_batch(batch))
+            },
             connected: Arc::clone(&connected),
             problems: Arc::clone(&self.problems),
             metrics: Arc::clone(&self.metrics),

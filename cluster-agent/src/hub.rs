@@ -14,7 +14,6 @@ mod link;
 pub mod outbox;
 pub mod problems;
 mod progress;
-pub mod prometheus_query;
 pub mod resync;
 pub mod stream;
 mod upload;

@@ -15,6 +15,7 @@
 //! | [`process`] | Listeners, and the errors that stop the process |
 //! | [`health`] | Health of workloads, readiness of other objects, and the causes of failures |
 //! | [`apply`] | Changes to the member: images, manifests, dry runs, pruning and rollback |
+//! | [`analysis`] | The providers that take measurements for the hub |
 //! | [`controller`] | Watches, the work queue, the reconcile loop and the assignment status |
 //! | [`inventory`] | Import of clusters that other systems have registered |
 //! | [`agentless`] | The remote agent, which runs one controller per agentless member |
@@ -23,6 +24,7 @@
 //! "Rule 19" in a comment and `rule_19_…` in a test name refer to that rule in `docs/development/rules.md`.
 
 pub mod agentless;
+pub mod analysis;
 pub mod apply;
 pub mod cli;
 pub mod cluster;

@@ -26,10 +26,12 @@ pub use api::plan::{
     PlannedObject, PlannedStep, PlannedVariables,
 };
 pub use api::runs::{
-    DecisionRecord, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails, RunList, RunRecord,
+    CheckResult, DecisionRecord, HistoryGaps, MeasurementRound, MetricRound, RecordedEvent, RunDetails, RunList,
+    RunRecord,
 };
 pub use common::api_level::{
-    AGENT_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL, MANIFESTS_API_LEVEL, PACKAGES_API_LEVEL,
+    AGENT_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL, MANIFESTS_API_LEVEL,
+    PACKAGES_API_LEVEL,
 };
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
@@ -40,8 +42,9 @@ pub use common::time::{micro_time_from_millis, millis_from_time, time_from_milli
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};
 pub use protocol::binding::*;
 pub use protocol::bundle_request::BundleRequest;
+pub use protocol::check::*;
 pub use protocol::enrollment::*;
-pub use protocol::member_query::{MemberQuery, MemberQueryResponse, QueryResult};
+pub use protocol::member_query::{MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
 pub use protocol::problem::*;
 pub use protocol::report::{
     AgentInfo, AssignmentEvent, Heartbeat, Heartbeats, Leader, RegisterRequest, Report, Reports, Upload,
@@ -50,8 +53,8 @@ pub use v1alpha1::action::{
     ActionKind, ActionOutcome, ActionTarget, RolloutAction, RolloutActionSpec, RolloutActionStatus,
 };
 pub use v1alpha1::analysis::{
-    AlertGate, Analysis, Compare, Confidence, ControlGroup, MeasuredFrom, Metric, OnNoData, ParsePercentageError,
-    Percentage, PrometheusRef, QueryLanguage, SuccessRate, Watchdog,
+    AlertGate, Analysis, Compare, Confidence, ControlGroup, MeasuredFrom, OnNoData, ParsePercentageError, Percentage,
+    PrometheusRef, QueryLanguage, SuccessRate, Watchdog,
 };
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
@@ -66,6 +69,7 @@ pub use v1alpha1::canary::{Approval, Canary, Step};
 pub use v1alpha1::duration::{MAX_DURATION_SECONDS, ParseSecondsError, Seconds};
 pub use v1alpha1::int_or_percent::{IntOrPercent, ParsePercentError};
 pub use v1alpha1::member::*;
+pub use v1alpha1::metric::*;
 pub use v1alpha1::object_ref::ObjectRef;
 pub use v1alpha1::payload::artifact::Artifact;
 pub use v1alpha1::payload::bundle::{BundleBuilder, BundleError, ManifestBundle};

@@ -2,6 +2,7 @@
 
 pub(crate) mod binding;
 pub(crate) mod bundle_request;
+pub(crate) mod check;
 pub(crate) mod enrollment;
 pub(crate) mod member_query;
 pub(crate) mod problem;

@@ -7,6 +7,7 @@ pub(crate) mod canary;
 pub(crate) mod duration;
 pub(crate) mod int_or_percent;
 pub(crate) mod member;
+pub(crate) mod metric;
 pub(crate) mod object_ref;
 pub(crate) mod payload;
 pub(crate) mod rollout;

@@ -81,6 +81,8 @@ async fn measure((sources, metrics): &(Sources, QueryMetrics), members: usize, b
         value: exporter::member_name(member),
     };
     let query = |template: &str, member: usize| Query {
+        target: rollout_core::QueryTarget::default(),
+        check: None,
         text: template.replace('$', &exporter::member_name(member)),
         member_pattern: batched.then(|| member_pattern(template, member)),
     };

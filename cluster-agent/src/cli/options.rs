@@ -13,10 +13,10 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use self::inventory::InventoryOptions;
 use self::remote::RemoteAgentOptions;
+use crate::analysis::prometheus::MemberPrometheus;
 use crate::apply::policy::{Chart, Policy};
 use crate::common::logging::LogFormat;
 use crate::controller::CommonSettings;
-use crate::hub::prometheus_query::MemberPrometheus;
 
 /// The maximum number of hub URLs. It exceeds any realistic number of controller replicas and matches the chart's
 /// limit.

@@ -23,7 +23,6 @@ use crate::common::logging::with_causes;
 use crate::common::metrics::{GaugeGuard, Metrics};
 use crate::common::problems::Problems;
 use crate::hub::accept::{self, Acceptance, Acceptor, unstored_report};
-use crate::hub::prometheus_query::QueryRunner;
 
 /// The idle timeout of a stream. The hub acknowledges a heartbeat every 5s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -84,8 +83,8 @@ pub struct AssignmentStream {
     pub cache: Arc<AssignmentCache>,
     /// Signals requests for the full list.
     pub resync: Arc<Resync>,
-    /// Runs queries against the local Prometheus.
-    pub query_runner: Arc<QueryRunner>,
+    /// Starts the queries of an analysis, without blocking.
+    pub on_query: Arc<dyn Fn(crds::MemberQuery) + Send + Sync>,
     /// Notified on each new connection, so that the agent registers again.
     pub connected: Arc<Notify>,
     /// The errors that block the member.
@@ -152,7 +151,7 @@ impl AssignmentStream {
                     }
                     AssignmentEvent::Synced => shared.inbox.lock().push_signal(Work::Synced),
                     AssignmentEvent::Upload => shared.inbox.lock().push_signal(Work::Upload),
-                    AssignmentEvent::Query(query) => self.query_runner.spawn_batch(query),
+                    AssignmentEvent::Query(query) => (self.on_query)(query),
                     AssignmentEvent::Ack => link.record_ack(),
                     AssignmentEvent::Confirmed => link.record_confirmation(),
                 }

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Approval, ClusterScopeRollout, MeasuredFrom, MemberCluster, ObjectRef, Revision, Verdict, WaitingOnStatus,
-};
+use crate::{Approval, ClusterScopeRollout, MemberCluster, ObjectRef, Revision, Verdict, WaitingOnStatus};
 
 /// A request for the plan of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -141,18 +139,8 @@ pub struct PlannedStep {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlannedGate {
-    /// The configured name or the address of the Prometheus. Empty if the gate uses only alerts or the agents run the
-    /// queries.
-    pub source: String,
-    /// The component that queries Prometheus.
-    #[serde(default)]
-    pub from: MeasuredFrom,
     /// The number of series. A per-cluster metric counts once for each member.
     pub series: usize,
-    /// The time between measurements, in seconds.
-    pub interval_seconds: u32,
-    /// The number of measurements that each series needs.
-    pub measurements: u32,
     /// The metrics that are measured.
     pub metrics: Vec<PlannedMetric>,
 }
@@ -168,6 +156,9 @@ pub struct PlannedMetric {
     pub member: Option<String>,
     /// The queries of the first measurement, with all placeholders substituted.
     pub queries: Vec<String>,
+    /// Where and how often the metric is measured, such as `source "central", every 30s, 10 measurements`.
+    #[serde(default)]
+    pub schedule: String,
     /// A human-readable description of the success condition.
     pub condition: String,
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::RunSummary;
+use crate::{RunSummary, Verdict};
 
 /// One recorded decision: its time, the replica that made it, and the resulting assignments and events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,4 +175,19 @@ pub struct MetricRound {
     /// The values by member. If there are many, only the failed ones and those closest to the threshold are included.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<String, f64>,
+    /// The results of a Job or web check, which has no values. At most 10, with failures first and passes last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<CheckResult>,
+}
+
+/// The result of a Job or web check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckResult {
+    /// The member that was checked. Unset for a check of all members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The evidence, at most 400 characters.
+    pub detail: String,
 }

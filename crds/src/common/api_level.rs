@@ -16,6 +16,9 @@ pub const HUB_API_LEVEL: i32 = 4;
 /// The API level that adds `artifact` and `substitute`.
 pub const PACKAGES_API_LEVEL: i32 = 5;
 
+/// The API level that adds `job` and `web` metrics.
+pub const CHECKS_API_LEVEL: i32 = 6;
+
 /// The API level of agents in this release. It increases with each feature that a rollout can require of an agent. An
 /// agent never receives an assignment above its level.
-pub const AGENT_API_LEVEL: i32 = PACKAGES_API_LEVEL;
+pub const AGENT_API_LEVEL: i32 = CHECKS_API_LEVEL;

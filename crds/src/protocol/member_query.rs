@@ -1,9 +1,11 @@
-//! Queries that an agent runs against its local Prometheus on behalf of the leader, and their results.
+//! Queries that an agent runs in its cluster on behalf of the leader, and their results.
 
 use serde::{Deserialize, Serialize};
 
-/// A batch of queries from the leader to one member. It is sent only to agents whose [`crate::AgentInfo`] reports a
-/// Prometheus.
+use crate::{Check, Verdict};
+
+/// A batch of queries from the leader to one member. It has only queries that the agent's [`crate::AgentInfo`]
+/// supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberQuery {
@@ -13,12 +15,22 @@ pub struct MemberQuery {
     pub at_millis: i64,
     /// The timeout in milliseconds. Later results are discarded.
     pub timeout_millis: u64,
-    /// The `PromQL` queries, with placeholders already substituted. At most 64.
-    pub queries: Vec<String>,
+    /// The queries, with placeholders already substituted. At most 64.
+    pub queries: Vec<ProviderQuery>,
+}
+
+/// A query for one of an agent's providers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum ProviderQuery {
+    /// A query for the member's Prometheus.
+    Metric(String),
+    /// A check. Requires [`crate::CHECKS_API_LEVEL`].
+    Check(Box<Check>),
 }
 
 /// The body of `POST /v1/samples`. The response is 204, even if the leader is no longer waiting for the results.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberQueryResponse {
     /// The member that ran the queries.
@@ -29,33 +41,45 @@ pub struct MemberQueryResponse {
     pub results: Vec<QueryResult>,
 }
 
-/// The result of one Prometheus query.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of one call to a provider. Only `Values` and `Finished` are evidence (rule 27).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "kind", content = "is")]
 pub enum QueryResult {
-    /// The values of the series, 0 to 1000 of them. They are strings because JSON cannot represent "NaN" or "inf".
-    Values(Vec<String>),
-    /// A human-readable reason why the query produced no usable result. At most 256 bytes.
+    /// The values of the series, 0 to 1000 of them. In JSON they are strings, because of "NaN" and "inf".
+    Values(#[serde(with = "as_strings")] Vec<f64>),
+    /// A check has started and has no result yet. The text describes its state.
+    Running(String),
+    /// A check has ended with this verdict and evidence, or a dry run or cancellation is done.
+    Finished(Verdict, String),
+    /// The query or the configuration is wrong, for this reason.
     Failed(String),
-    /// Like `Failed`, but the cause is an outage of Prometheus, not the query or the configuration.
+    /// Like `Failed`, but the cause is an outage, so the same call can succeed later.
     Unavailable(String),
 }
 
 impl QueryResult {
-    /// Creates a result from the values returned by Prometheus.
-    pub fn from_values(values: impl IntoIterator<Item = f64>) -> Self {
-        Self::Values(values.into_iter().map(|value| value.to_string()).collect())
+    /// The result of a dry run or a cancellation that succeeded.
+    pub const DONE: Self = Self::Finished(Verdict::Pass, String::new());
+
+    /// Returns the values of a metric query, or the reason why there are none.
+    pub fn values(&self) -> Result<&[f64], &str> {
+        match self {
+            Self::Values(values) => Ok(values),
+            Self::Failed(reason) | Self::Unavailable(reason) => Err(reason),
+            Self::Running(_) | Self::Finished(..) => Err("the provider returned no values"),
+        }
+    }
+}
+
+mod as_strings {
+    use serde::{Deserialize as _, Deserializer, Serializer, de};
+
+    pub(super) fn serialize<S: Serializer>(values: &[f64], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(values.iter().map(f64::to_string))
     }
 
-    /// Parses the values, or returns the reason why the query failed.
-    pub fn parse_values(&self) -> Result<Vec<f64>, String> {
-        match self {
-            Self::Failed(reason) | Self::Unavailable(reason) => Err(reason.clone()),
-            Self::Values(values) => values
-                .iter()
-                .map(|value| value.parse().map_err(|_| format!("the agent sent a non-numeric value: {value:.32}")))
-                .collect(),
-        }
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<f64>, D::Error> {
+        Vec::<String>::deserialize(deserializer)?.iter().map(|text| text.parse().map_err(de::Error::custom)).collect()
     }
 }
 
@@ -65,16 +89,15 @@ mod tests {
 
     #[test]
     fn nan_and_infinity_round_trip_through_json() {
-        let result = QueryResult::from_values([0.1, f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e300]);
+        let result = QueryResult::Values(vec![0.1, f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 1e300]);
         let decoded: QueryResult = serde_json::from_str(&serde_json::to_string(&result).unwrap()).unwrap();
-        let values = decoded.parse_values().unwrap();
+        let values = decoded.values().unwrap();
         assert!(values[1].is_nan());
         assert_eq!((values[0], values[2], values[3], values[4]), (0.1, f64::INFINITY, f64::NEG_INFINITY, 1e300));
     }
 
     #[test]
     fn non_numeric_value_is_an_error() {
-        assert!(QueryResult::Values(vec!["much".to_owned()]).parse_values().unwrap_err().contains("much"));
-        assert_eq!(QueryResult::Failed("no".to_owned()).parse_values(), Err("no".to_owned()));
+        assert!(serde_json::from_str::<QueryResult>(r#"{"kind": "values", "is": ["much"]}"#).is_err());
     }
 }

@@ -9,6 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::duration::{Seconds, duration_schema, interval_schema};
+use super::metric::Metric;
 
 /// The metrics that are measured during each pause and the soak, and the conditions that they must meet for the run to
 /// continue.
@@ -45,7 +46,7 @@ pub struct Analysis {
     /// uses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compare: Option<Compare>,
-    /// Additional metrics, each with a success condition. All of them must pass. At most 16.
+    /// Additional metrics, each with its own provider. All of them must pass. At most 16.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub metrics: Vec<Metric>,
@@ -57,6 +58,13 @@ pub struct Analysis {
     #[serde(default = "default_interval")]
     #[schemars(schema_with = "interval_schema")]
     pub interval: Seconds,
+    /// The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
+    /// during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
+    /// metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "duration_schema")]
+    pub initial_delay: Option<Seconds>,
+
     /// The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
     /// metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
     /// Defaults to 0, so the first failed measurement fails the gate.
@@ -258,29 +266,6 @@ impl Confidence {
             Self::P99 => "99%",
         }
     }
-}
-
-/// A custom metric and its success condition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Metric {
-    /// The name of the metric, used in messages. Must be a DNS label. "success-rate" and "success-rate-drop" are
-    /// reserved.
-    #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
-    #[x_kube(validation = Rule::new("!(self in ['success-rate', 'success-rate-drop'])").message("the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid))]
-    pub name: String,
-    /// A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
-    /// `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. A
-    /// cluster without a value for the label holds the run before it is updated. A selector with an offset, such as
-    /// `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
-    #[schemars(length(min = 1, max = 2048))]
-    pub query: String,
-    /// The condition that the query result must meet, for example "value < 0.25" or "max <= 3 && count >= 2". `value`
-    /// is the value of the only series; if there are several series, the measurement is inconclusive. `min`, `max`,
-    /// `sum`, `avg` and `count` aggregate over all series. Compare them with a number using <, <=, >, >=, == or !=, and
-    /// combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
-    #[schemars(length(min = 1, max = 256))]
-    pub condition: String,
 }
 
 /// What to do when a pause ends without data.

@@ -1,14 +1,15 @@
 //! Applies gates to runs: which measurements are due during a pause or soak, and how they are evaluated.
 //!
 //! ```text
-//! analysis + configuration ──▶ Gate (stored in the run) ──▶ MeasurementRequest ──▶ Prometheus ──▶ PrometheusResult
-//!                                        ▲                                                          │ Metric::measure
+//! analysis + configuration ──▶ Gate (stored in the run) ──▶ MeasurementRequest ──▶  provider  ──▶ QueryResult
+//!                                        ▲                                                          │ Rule::measure
 //!                                     decide ◀───── Inputs.samples ◀────── store ◀── Sample ◀────────┘
 //! ```
 //!
 //! Only evidence can pass or fail a gate. Empty results, errors and non-numeric values do neither (rule 27).
 
 mod background;
+mod cancel;
 pub(crate) mod control_group;
 pub(crate) mod curve;
 pub(crate) mod preflight;
@@ -80,7 +81,7 @@ impl<'a> ActiveGate<'a> {
     /// Returns the end of the gate's grace period (`maxPause`). Until then, insufficient evidence is not reported as a
     /// hold.
     pub fn grace_ends_at(&self) -> Millis {
-        self.id.started_at + i64::from(self.gate.schedule.max_pause_seconds) * 1000
+        self.id.started_at + i64::from(self.gate.max_pause_seconds) * 1000
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod address;
 pub(crate) mod alerts;
+pub(crate) mod check;
 pub(crate) mod comparison;
 pub(crate) mod condition;
 pub(crate) mod measure;
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{Confidence, GateMode, MeasuredFrom, OnNoData, Percentage, QueryLanguage};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, AlertRule, Condition, Origin, Template};
+use crate::{Address, AlertRule, CheckTemplate, Condition, Origin, QueryTarget, Template};
 
 /// The name of the metric defined by `analysis.successRate` or by the controller configuration.
 pub const SUCCESS_RATE: &str = "success-rate";
@@ -90,6 +91,20 @@ impl Default for DefaultRate {
     }
 }
 
+impl DefaultRate {
+    fn to_rule(&self, overrides: Option<&RateRule>) -> Rule {
+        let Self { minimum, good, total, min_requests } = self.clone();
+        let (good, total) = overrides.and_then(|rule| rule.queries.clone()).unwrap_or((good, total));
+        Rule::SuccessRate {
+            good,
+            total,
+            minimum: overrides.and_then(|rule| rule.minimum).unwrap_or(minimum),
+            min_requests: overrides.and_then(|rule| rule.min_requests).unwrap_or(min_requests),
+            confidence: overrides.and_then(|rule| rule.confidence),
+        }
+    }
+}
+
 impl GateSettings {
     /// Returns whether the queries of an analysis are PromQL, according to the analysis or else to its source.
     pub fn is_promql(&self, analysis: &Analysis) -> bool {
@@ -114,7 +129,7 @@ impl GateSettings {
 }
 
 /// The parsed and validated `spec.analysis`. Created only by [`crate::validate`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Analysis {
     /// The name of a configured source. `None` selects the first.
@@ -148,19 +163,48 @@ impl Analysis {
         let rate = rate.map(|(name, query)| (format!("{field}.successRate.{name}"), query));
         let metrics = self.metrics.iter().enumerate().filter_map(|(index, metric)| match &metric.rule {
             Rule::Values { query, .. } => Some((format!("{field}.metrics[{index}].query"), query)),
-            Rule::SuccessRate { .. } | Rule::Drop { .. } => None,
+            Rule::SuccessRate { .. } | Rule::Drop { .. } | Rule::Check { .. } => None,
         });
         rate.chain(metrics).collect()
     }
 
-    /// Returns whether the analysis checks only alerts and so needs no metric source.
-    pub(crate) fn checks_only_alerts(&self) -> bool {
-        self.alerts.is_some() && self.success_rate.is_none() && self.metrics.is_empty()
+    /// Returns the checks, each with the name of its metric.
+    pub fn checks(&self) -> impl Iterator<Item = (&str, &crds::CheckSpec)> {
+        self.metrics.iter().filter_map(|metric| Some((metric.name.as_str(), metric.rule.check()?)))
+    }
+
+    /// Returns whether the analysis measures the success rate, which is the default if it measures nothing else.
+    fn has_success_rate(&self) -> bool {
+        self.success_rate.is_some() || self.max_drop.is_some() || (self.metrics.is_empty() && self.alerts.is_none())
+    }
+
+    /// Returns all metrics of the analysis, with the run's defaults applied.
+    fn resolve_metrics(&self, defaults: &GateDefaults) -> Vec<Metric> {
+        let address = self.address.as_ref().map(ToString::to_string);
+        let name = address.or_else(|| self.source.clone()).unwrap_or_else(|| defaults.source.clone());
+        let source = MetricSource { name: self.from.is_hub().then_some(name), query_language: self.query_language };
+        let success_rate = self.has_success_rate().then(|| Metric {
+            name: SUCCESS_RATE.to_owned(),
+            rule: defaults.success_rate.to_rule(self.success_rate.as_ref()),
+            source: MetricSource::default(),
+            schedule: self.schedule,
+        });
+        let comparison =
+            success_rate.as_ref().zip(self.max_drop).and_then(|(rate, max_drop)| rate.comparison_metric(max_drop));
+        let with_source = |metric: Metric| {
+            let of_check = |check: &crds::CheckSpec| MetricSource {
+                name: check.source().map(str::to_owned),
+                query_language: None,
+            };
+            Metric { source: metric.rule.check().map_or_else(|| source.clone(), of_check), ..metric }
+        };
+        success_rate.into_iter().chain(comparison).chain(self.metrics.iter().cloned()).map(with_source).collect()
     }
 
     /// Returns whether the analysis queries a configured Prometheus source.
     pub(crate) fn needs_source(&self) -> bool {
-        self.from.is_hub() && !self.checks_only_alerts() && self.address.is_none()
+        let has_queries = self.has_success_rate() || self.metrics.iter().any(|metric| metric.rule.check().is_none());
+        self.from.is_hub() && has_queries && self.address.is_none()
     }
 }
 
@@ -184,6 +228,9 @@ pub struct RateRule {
 pub struct AnalysisSchedule {
     /// The seconds between measurements, at least 5.
     pub interval_seconds: u32,
+    /// The seconds after a member becomes healthy that are not measured.
+    #[serde(default)]
+    pub initial_delay_seconds: u32,
     /// The number of failed measurements allowed per series.
     pub failure_limit: u32,
     /// The number of conclusive measurements required per series, at least 1.
@@ -201,6 +248,7 @@ impl Default for AnalysisSchedule {
     fn default() -> Self {
         Self {
             interval_seconds: 30,
+            initial_delay_seconds: 0,
             failure_limit: 0,
             min_samples: 1,
             on_no_data: OnNoData::Hold,
@@ -210,25 +258,46 @@ impl Default for AnalysisSchedule {
     }
 }
 
+impl AnalysisSchedule {
+    pub(crate) fn interval_millis(self) -> i64 {
+        i64::from(self.interval_seconds.max(1)) * 1000
+    }
+
+    pub(crate) fn initial_delay_millis(self) -> i64 {
+        i64::from(self.initial_delay_seconds) * 1000
+    }
+
+    /// Returns the longest range that a query can read by the end of a pause without holding the run, in seconds.
+    pub(crate) fn longest_range(self, pause_seconds: u32) -> u32 {
+        pause_seconds.max(self.max_pause_seconds).max(self.initial_delay_seconds)
+    }
+}
+
 /// The metrics and alerts that a run checks, and their thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gate {
-    /// The name of a configured source or the address of a server. Empty if the hub queries none.
-    pub source: String,
-    /// Which side queries Prometheus: the hub or the members' agents.
-    #[serde(default, skip_serializing_if = "MeasuredFrom::is_hub")]
-    pub from: MeasuredFrom,
-    /// The language that the rollout declares for the queries. `None` uses that of the source.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub query_language: Option<QueryLanguage>,
     /// The metrics to measure. Empty if the gate checks only alerts.
     pub metrics: Vec<Metric>,
     /// The alerts that fail the gate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alerts: Option<AlertRule>,
-    /// When and how often to measure.
-    pub schedule: AnalysisSchedule,
+    /// The seconds after the start of the pause during which insufficient evidence is not reported as a hold.
+    pub max_pause_seconds: u32,
+    /// Whether anything is also measured outside of pauses.
+    pub background: bool,
+}
+
+/// Where a metric is measured.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MetricSource {
+    /// The configured source or the address that the hub calls. `None` if each member's agent measures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The language that the rollout declares for the queries. `None` uses that of the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query_language: Option<QueryLanguage>,
 }
 
 /// A metric and its pass criteria.
@@ -239,6 +308,10 @@ pub struct Metric {
     pub name: String,
     /// The queries and pass criteria.
     pub rule: Rule,
+    /// Where the metric is measured. Set only in a [`Gate`], because it depends on the defaults of the run.
+    pub source: MetricSource,
+    /// When and how often the metric is measured.
+    pub schedule: AnalysisSchedule,
 }
 
 /// The queries of a metric, and the criteria that their results must meet.
@@ -279,9 +352,32 @@ pub enum Rule {
         /// The condition that the result must meet.
         condition: Condition,
     },
+    /// A check, whose verdict comes from its provider.
+    Check {
+        /// The provider and its settings.
+        check: CheckTemplate,
+    },
 }
 
 impl Rule {
+    /// Returns the settings if the rule is a check.
+    pub(crate) fn check(&self) -> Option<&crds::CheckSpec> {
+        if let Self::Check { check } = self { Some(check.spec()) } else { None }
+    }
+
+    /// Returns whether the rule is measured once per pause instead of at every interval.
+    pub(crate) fn runs_once(&self) -> bool {
+        self.check().is_some_and(crds::CheckSpec::runs_once)
+    }
+
+    /// Returns whether any template of the rule, including that of a check, meets `predicate`.
+    pub(crate) fn any_template(&self, predicate: impl Fn(&Template) -> bool) -> bool {
+        match self {
+            Self::Check { check } => predicate(check.placeholders()),
+            _ => self.templates().into_iter().any(predicate),
+        }
+    }
+
     /// Returns whether the rule compares the updated members with the control group.
     pub(crate) fn is_comparison(&self) -> bool {
         matches!(self, Self::Drop { .. })
@@ -292,6 +388,7 @@ impl Rule {
         match self {
             Self::SuccessRate { .. } | Self::Drop { .. } => true,
             Self::Values { condition, .. } => condition.requires_one_series(),
+            Self::Check { .. } => false,
         }
     }
 
@@ -300,6 +397,7 @@ impl Rule {
         match self {
             Self::SuccessRate { good, total, .. } | Self::Drop { good, total, .. } => vec![good, total],
             Self::Values { query, .. } => vec![query],
+            Self::Check { .. } => Vec::new(),
         }
     }
 }
@@ -311,16 +409,33 @@ impl Metric {
         let Rule::SuccessRate { good, total, minimum, min_requests, confidence: _ } = &self.rule else { return None };
         let (good, total) = (good.clone(), total.clone());
         let rule = Rule::Drop { good, total, minimum: *minimum, min_requests: *min_requests, max_drop };
-        Some(Self { name: SUCCESS_RATE_DROP.to_owned(), rule })
+        Some(Self { name: SUCCESS_RATE_DROP.to_owned(), rule, ..self.clone() })
     }
 
     /// Returns whether the metric is measured separately for each member.
-    pub fn is_per_member(&self) -> bool {
-        match &self.rule {
-            Rule::SuccessRate { good, total, .. } => good.selects_member() || total.selects_member(),
-            // Both groups are queried together, so that they are compared over the same period.
-            Rule::Drop { .. } => false,
-            Rule::Values { query, .. } => query.selects_member(),
+    pub(crate) fn is_per_member(&self) -> bool {
+        // Both groups of a comparison are queried together, so that they are compared over the same period.
+        self.source.name.is_none() || (!self.rule.is_comparison() && self.rule.any_template(Template::selects_member))
+    }
+
+    /// Returns where the queries for a member run.
+    pub(crate) fn target(&self, member: &str) -> QueryTarget {
+        self.source.name.clone().map_or_else(|| QueryTarget::Member(member.to_owned()), QueryTarget::Source)
+    }
+
+    /// Returns the number of measurements per series that a pause of this length requires (rule 23).
+    pub(crate) fn required_measurements(&self, pause_seconds: u32) -> u32 {
+        let AnalysisSchedule { interval_seconds, initial_delay_seconds, min_samples, .. } = self.schedule;
+        let intervals = pause_seconds.saturating_sub(initial_delay_seconds) / interval_seconds.max(1);
+        if self.rule.runs_once() { 1 } else { min_samples.max(intervals) }
+    }
+
+    /// Returns the seconds from the time a member is healthy to its first measurement in a pause of this length.
+    pub(crate) fn first_measurement_seconds(&self, pause_seconds: u32) -> u32 {
+        match self.schedule.initial_delay_seconds {
+            delay if self.rule.runs_once() => delay,
+            0 => self.schedule.interval_seconds.min(pause_seconds),
+            delay => delay + self.schedule.interval_seconds,
         }
     }
 }
@@ -335,66 +450,14 @@ impl Gate {
         payload: &crds::Payload,
         defaults: Option<&GateDefaults>,
     ) -> Option<Self> {
-        if analysis.is_none() && !payload.serves_requests() {
-            return None;
-        }
-        if let Some(analysis) = analysis.filter(|analysis| analysis.checks_only_alerts()) {
-            let (source, from, metrics) = (String::new(), MeasuredFrom::Hub, Vec::new());
-            let (alerts, schedule) = (analysis.alerts.clone(), analysis.schedule);
-            return Some(Self { source, from, query_language: None, metrics, alerts, schedule });
-        }
-        let needs_source = analysis.is_none_or(Analysis::needs_source);
-        defaults
-            .filter(|defaults| !(needs_source && defaults.source.is_empty()))
-            .map(|defaults| Self::with_metrics(analysis, defaults))
-    }
-
-    fn with_metrics(analysis: Option<&Analysis>, defaults: &GateDefaults) -> Self {
-        let success_rate_metric = |rule: Option<&RateRule>| {
-            let DefaultRate { minimum, good, total, min_requests } = defaults.success_rate.clone();
-            let (good, total) = rule.and_then(|rule| rule.queries.clone()).unwrap_or((good, total));
-            let rule = Rule::SuccessRate {
-                good,
-                total,
-                minimum: rule.and_then(|rule| rule.minimum).unwrap_or(minimum),
-                min_requests: rule.and_then(|rule| rule.min_requests).unwrap_or(min_requests),
-                confidence: rule.and_then(|rule| rule.confidence),
-            };
-            Metric { name: SUCCESS_RATE.to_owned(), rule }
+        let default = payload.serves_requests().then(Analysis::default);
+        let analysis = analysis.or(default.as_ref())?;
+        let metrics = match defaults.filter(|defaults| !(analysis.needs_source() && defaults.source.is_empty())) {
+            Some(defaults) => analysis.resolve_metrics(defaults),
+            None if analysis.has_success_rate() || !analysis.metrics.is_empty() => return None,
+            None => Vec::new(),
         };
-        let Some(analysis) = analysis else {
-            let schedule = AnalysisSchedule::default();
-            let (source, from) = (defaults.source.clone(), MeasuredFrom::Hub);
-            let metrics = vec![success_rate_metric(None)];
-            return Self { source, from, query_language: None, metrics, alerts: None, schedule };
-        };
-        let has_comparison = analysis.max_drop.is_some();
-        let wants_rate = analysis.success_rate.is_some() || analysis.metrics.is_empty() || has_comparison;
-        let success_rate = wants_rate.then(|| success_rate_metric(analysis.success_rate.as_ref()));
-        let comparison = success_rate
-            .as_ref()
-            .zip(analysis.max_drop)
-            .and_then(|(success_rate, max_drop)| success_rate.comparison_metric(max_drop));
-        let address = analysis.address.as_ref().map(ToString::to_string);
-        let source = address.or_else(|| analysis.source.clone()).unwrap_or_else(|| defaults.source.clone());
-        Self {
-            source: if analysis.from.is_hub() { source } else { String::new() },
-            from: analysis.from,
-            query_language: analysis.query_language,
-            metrics: success_rate.into_iter().chain(comparison).chain(analysis.metrics.iter().cloned()).collect(),
-            alerts: analysis.alerts.clone(),
-            schedule: analysis.schedule,
-        }
-    }
-
-    /// Returns whether the gate measures `metric` separately for each member. This is always so when members query
-    /// their own Prometheus.
-    pub(crate) fn is_per_member(&self, metric: &Metric) -> bool {
-        !self.from.is_hub() || metric.is_per_member()
-    }
-
-    /// Returns the number of measurements per series that a pause of this length requires (rule 23).
-    pub(crate) fn required_measurements(&self, pause_seconds: u32) -> u32 {
-        self.schedule.min_samples.max(pause_seconds / self.schedule.interval_seconds.max(1))
+        let AnalysisSchedule { max_pause_seconds, background, .. } = analysis.schedule;
+        Some(Self { metrics, alerts: analysis.alerts.clone(), max_pause_seconds, background })
     }
 }

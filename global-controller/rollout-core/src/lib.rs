@@ -49,22 +49,23 @@ mod validate;
 pub use analysis::MissingSource;
 pub use analysis::curve::{CompletedMeasurement, build_round};
 pub use analysis::preflight::Finding;
-pub use analysis::request::{DueMeasurements, MeasurementRequest, QueryTarget};
+pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;
 pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};
 pub use decide::{Decider, decide};
 pub use gate::address::{Address, AddressError, Origin};
 pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
+pub use gate::check::CheckTemplate;
 pub use gate::comparison::Comparison;
 pub use gate::condition::Condition;
-pub use gate::measure::{Measurement, PrometheusResult};
+pub use gate::measure::Measurement;
 pub use gate::ranges::QueryRanges;
-pub use gate::sample::{GateId, QueryEvidence, Sample, SampleKey, Samples};
+pub use gate::sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples};
 pub use gate::sequential::{DropTest, Requests};
-pub use gate::template::{MEMBER_MARK, MemberPattern, Query, Template, TemplateError};
+pub use gate::template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, Template, TemplateError};
 pub use gate::{
-    Analysis, AnalysisSchedule, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, Metric, RateRule, Rule,
-    SUCCESS_RATE, SUCCESS_RATE_DROP,
+    Analysis, AnalysisSchedule, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, Metric, MetricSource,
+    RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP,
 };
 pub use lint::{lint, lint_approvals, lint_assignments};
 pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};

@@ -294,7 +294,7 @@ impl Wave {
         let has_control_group = self.end < self.members.len();
         let series_count = |metric: &Metric| match metric.rule {
             Rule::Drop { .. } => usize::from(has_control_group),
-            _ if gate.is_per_member(metric) => self.end,
+            _ if metric.is_per_member() => self.end,
             _ => 1,
         };
         let planned_metric = |metric: &Metric| {
@@ -305,22 +305,41 @@ impl Wave {
                 queries: first
                     .map_or_else(Vec::new, |request| request.queries.iter().map(|one| one.text.clone()).collect()),
                 condition: describe_criteria(&metric.rule),
+                schedule: describe_schedule(metric, self.run.pause_seconds()),
             }
         };
         let alerts = gate.alerts.as_ref().map(|rule| {
             let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
             let criteria = format!("no alert with {} is firing", format::list(&labels));
-            PlannedMetric { name: "alerts".to_owned(), member: None, queries: Vec::new(), condition: criteria }
+            PlannedMetric {
+                name: "alerts".to_owned(),
+                member: None,
+                queries: Vec::new(),
+                condition: criteria,
+                schedule: "during the whole run".to_owned(),
+            }
         });
         Some(PlannedGate {
-            source: gate.source.clone(),
-            from: gate.from,
             series: gate.metrics.iter().map(series_count).sum(),
-            interval_seconds: gate.schedule.interval_seconds,
-            measurements: gate.required_measurements(self.run.pause_seconds()),
             metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect(),
         })
     }
+}
+
+/// Describes where and how often a metric is measured in a pause of this length.
+fn describe_schedule(metric: &Metric, pause_seconds: u32) -> String {
+    let source =
+        metric.source.name.as_ref().map_or_else(|| "in each cluster".to_owned(), |name| format!("source \"{name}\""));
+    let delay = match metric.schedule.initial_delay_seconds {
+        0 => String::new(),
+        seconds => format!(", after {}", format::duration(seconds.into())),
+    };
+    if metric.rule.runs_once() {
+        return format!("{source}{delay}, once");
+    }
+    let (interval, count) =
+        (format::duration(metric.schedule.interval_seconds.into()), metric.required_measurements(pause_seconds));
+    format!("{source}{delay}, every {interval}, {count} required")
 }
 
 /// Describes the pass criteria of a rule.
@@ -334,6 +353,7 @@ fn describe_criteria(rule: &Rule) -> String {
             format!("success rate at most {max_drop} below the control group over at least {min_requests} requests")
         }
         Rule::Values { condition, .. } => condition.as_str().to_owned(),
+        Rule::Check { check } => check.spec().criteria().to_owned(),
     }
 }
 

@@ -4,6 +4,7 @@
 //! before a schema change.
 
 mod analysis;
+mod checks;
 mod manifests;
 mod objects;
 mod overrides;
@@ -58,7 +59,7 @@ pub fn validate_with_artifact(
     let uid = object.metadata.uid.clone().unwrap_or_default();
     problems.require(!uid.is_empty(), "metadata.uid", "", "must be set by the API server");
     check_targets("spec", &spec.target_clusters, spec.cluster_selector.as_ref(), &mut problems);
-    let pipeline = pipeline::check_pipeline(spec, &mut problems).into();
+    let pipeline = pipeline::check_pipeline(spec, &mut problems);
     let strategy = &spec.rollout_strategy;
     check_concurrency("spec.rolloutStrategy.maxConcurrency", strategy.max_concurrency, &mut problems);
     check_concurrency("spec.rollback.maxConcurrency", spec.rollback.max_concurrency, &mut problems);
@@ -98,6 +99,9 @@ pub fn validate_with_artifact(
     if let Some(crds::Payload { content: Content::Manifests(manifests), .. }) = &mut payload {
         manifests.objects = summary.objects.into();
     }
+    if let Some(payload) = payload.as_ref().filter(|_| spec.artifact.is_none() || bundle.is_some()) {
+        checks::check_placement(&pipeline, payload, &mut problems);
+    }
     let window_seconds = problems.check_seconds("spec.rollback.window", spec.rollback.window.unwrap_or_default().0);
     let depends_on: Vec<String> = spec.depends_on.iter().map(|dependency| dependency.name.clone()).collect();
     problems.check_count("spec.dependsOn", depends_on.len(), 0..=MAX_DEPENDENCIES, "must list at most 16 rollouts");
@@ -110,7 +114,7 @@ pub fn validate_with_artifact(
         hooks: summary.hooks,
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
-        pipeline,
+        pipeline: pipeline.into(),
         on_new_revision: strategy.on_new_revision,
         queued: None,
         depends_on,
@@ -280,7 +284,11 @@ impl Problems {
     }
 
     fn check_seconds(&mut self, field: &str, value: i64) -> u32 {
-        self.check_range(field, value, 0, crds::MAX_DURATION_SECONDS);
+        self.check_number(field, value, 0, crds::MAX_DURATION_SECONDS)
+    }
+
+    fn check_number(&mut self, field: &str, value: i64, min: i64, max: i64) -> u32 {
+        self.check_range(field, value, min, max);
         // An out-of-range value was reported above, so the result is never used.
         u32::try_from(value).unwrap_or(0)
     }

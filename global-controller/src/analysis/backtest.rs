@@ -6,12 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use crds::{BackTest, BackTestExample, BackTestedGate, Verdict, time_from_millis};
-use rollout_core::{
-    GateBacktest, Measurement, MeasurementRequest, Millis, PrometheusResult, Sample, SampleKey, Samples,
-};
+use crds::{BackTest, BackTestExample, BackTestedGate, QueryResult, Verdict, time_from_millis};
+use rollout_core::{GateBacktest, Measurement, MeasurementRequest, Millis, Sample, SampleKey, Samples};
 
-use crate::analysis::{EvalTimes, SourceQuery, Sources, run_queries, source_queries, to_prometheus_result};
+use super::prometheus::{source_query, to_query_result};
+use crate::analysis::{EvalTimes, SourceQuery, Sources, run_queries};
 
 /// Maximum number of members queried per gate. Fits in one batched query and covers a large first wave.
 pub(crate) const MAX_MEMBERS: usize = 100;
@@ -33,7 +32,7 @@ struct PauseStarts {
 /// Query results of one gate, keyed by (offset into the pause in milliseconds, series).
 ///
 /// Each value is indexed by query and then by pause, or holds the reason why the series was not queried.
-type GateResults = BTreeMap<(Millis, SampleKey), Result<Vec<Vec<PrometheusResult>>, String>>;
+type GateResults = BTreeMap<(Millis, SampleKey), Result<Vec<Vec<QueryResult>>, String>>;
 
 /// Back-tests `gates`, given as (step number, gate), over the `window_seconds` before `now`.
 pub(crate) async fn run(
@@ -50,7 +49,7 @@ pub(crate) async fn run(
         notes: gates.iter().flat_map(|(step, gate)| gate_notes(*step, gate, window_seconds)).collect(),
     };
     for (step, gate) in gates {
-        if gate.is_measured_by_members() {
+        if gate.sources().next().is_none() {
             continue;
         }
         let Some(starts) = PauseStarts::spread(i64::from(gate.pause_seconds()), window_seconds, now) else { continue };
@@ -90,12 +89,13 @@ async fn query_history(sources: &Sources, gate: &GateBacktest, starts: PauseStar
     for (at, requests) in by_time {
         let times = EvalTimes::Range { first: at, step: starts.step, count: starts.count };
         let valid = requests.iter().filter(|request| request.range_violation.is_none());
-        let queries: Vec<SourceQuery<'_>> = valid.flat_map(|request| source_queries(request, times)).collect();
+        let queries: Vec<SourceQuery<'_>> =
+            valid.flat_map(|request| &request.queries).filter_map(|query| source_query(query, times)).collect();
         let mut responses = run_queries(sources, &queries).await.into_iter();
         for request in requests {
             let responses = responses.by_ref().take(request.queries.len());
             let results_by_query =
-                || Ok(responses.map(|each| each.into_iter().map(to_prometheus_result).collect()).collect());
+                || Ok(responses.map(|each| each.into_iter().map(to_query_result).collect()).collect());
             let result = request.range_violation.map_or_else(results_by_query, Err);
             results.insert((at - starts.first, request.key), result);
         }
@@ -149,7 +149,7 @@ fn lookup_samples(
     match results.get(&(offset, request.key.clone())) {
         Some(Err(reason)) => request.record_measurement(previous, &Measurement::inconclusive(reason)),
         Some(Ok(responses)) => {
-            let results: Vec<PrometheusResult> = responses.iter().filter_map(|each| each.get(pause).cloned()).collect();
+            let results: Vec<QueryResult> = responses.iter().filter_map(|each| each.get(pause).cloned()).collect();
             request.record_results(previous, &results)
         }
         None => request.record_results(previous, &[]),
@@ -167,8 +167,12 @@ fn gate_label(step: usize, gate: &GateBacktest) -> String {
 fn gate_notes(step: usize, gate: &GateBacktest, window_seconds: i64) -> Vec<String> {
     let mut notes = Vec::new();
     let (label, pause) = (gate_label(step, gate), gate.pause_seconds());
-    if gate.is_measured_by_members() {
-        return vec![format!("{label} skipped: its queries run on each cluster's own Prometheus (analysis.from)")];
+    if !gate.skipped_metrics().is_empty() {
+        let names = gate.skipped_metrics().join(", ");
+        notes.push(format!("{label}: skipped {names}; a back-test covers only the hub's Prometheus sources"));
+    }
+    if gate.sources().next().is_none() {
+        return notes;
     }
     if i64::from(pause) > window_seconds {
         return vec![format!(

@@ -1,27 +1,25 @@
-//! Routes queries to the Prometheus of each member's agent, and the results back.
+//! Routes queries to each member's agent, and the results back.
 //!
 //! ```text
-//! leader: open ──▶ unsent ──▶ member's stream ──────────────────────────▶ agent ──▶ local Prometheus
+//! leader: open ──▶ unsent ──▶ member's stream ──────────────────────────▶ agent ──▶ its providers
 //!           ▲         └─▶ response to a follower's heartbeats ─▶ its stream ──┘            │
 //!       complete ◀── POST /v1/samples, forwarded by followers ◀────────────────────────────┘
 //! ```
 //!
 //! All state is in memory and short-lived. A lost message becomes a timeout, and the member is queried again at the
-//! next
-//! measurement. A result is only accepted for the exact query that is pending here, so results for another gate,
-//! another
-//! leader or an earlier time are ignored.
+//! next measurement. A result is only accepted for the exact query that is pending here, so results for another gate,
+//! another leader or an earlier time are ignored.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crds::{MemberQuery, MemberQueryResponse, QueryResult};
+use crds::{MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// How long to wait for a result: 2s to reach the follower with the member's stream, 10s for Prometheus, and the return
+/// How long to wait for a result: 2s to reach the follower with the member's stream, 10s for the provider, and the return
 /// trip.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of pending queries: one per member of the largest supported fleet.
@@ -34,10 +32,6 @@ const MAX_VALUES: usize = 1_000;
 /// The reason why a member query returned no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MemberQueryError {
-    #[error("the agent has not reported whether it has a Prometheus; it may be too old for analysis.from: Member")]
-    Unsupported,
-    #[error("the agent has no --prometheus-url")]
-    Unconfigured,
     #[error("the agent did not respond within {}s", QUERY_TIMEOUT.as_secs())]
     Timeout,
     #[error("too many concurrent queries to agents")]
@@ -82,12 +76,12 @@ impl MemberQueries {
         Self { process_id, ..Self::default() }
     }
 
-    /// Starts a query and queues it for the member. The tuple holds the PromQL queries and their evaluation time in
+    /// Starts a query and queues it for the member. The tuple holds the queries and their evaluation time in
     /// Unix milliseconds.
     pub fn start_query(
         &self,
         member: &str,
-        (queries, at_millis): (Vec<String>, i64),
+        (queries, at_millis): (Vec<ProviderQuery>, i64),
         now: Instant,
     ) -> Result<QueryHandle<'_>, MemberQueryError> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
@@ -130,7 +124,7 @@ impl MemberQueries {
                 break;
             }
             let member_queries = state.take_unsent(&member, now);
-            bytes += member_queries.iter().flat_map(|query| &query.queries).map(String::len).sum::<usize>();
+            bytes += serde_json::to_vec(&member_queries).map_or(0, |json| json.len());
             forwarded.insert(member, member_queries);
         }
         forwarded
@@ -217,11 +211,13 @@ mod tests {
     use super::*;
 
     fn start_query<'a>(member_queries: &'a MemberQueries, member: &str) -> QueryHandle<'a> {
-        member_queries.start_query(member, (vec!["up".to_owned()], 7), Instant::now()).unwrap()
+        member_queries
+            .start_query(member, (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), Instant::now())
+            .unwrap()
     }
 
     fn response(member: &str, id: &str) -> MemberQueryResponse {
-        let results = vec![QueryResult::Values(vec!["1".to_owned()])];
+        let results = vec![QueryResult::Values(vec![1.0])];
         MemberQueryResponse { member: member.to_owned(), id: id.to_owned(), results }
     }
 
@@ -230,13 +226,13 @@ mod tests {
         let member_queries = MemberQueries::new("c1-1".to_owned());
         let handle = start_query(&member_queries, "m1");
         let [query] = member_queries.take_unsent("m1", Instant::now()).try_into().unwrap();
-        assert_eq!((query.at_millis, query.queries), (7, vec!["up".to_owned()]));
+        assert_eq!((query.at_millis, query.queries), (7, vec![crds::ProviderQuery::Metric("up".to_owned())]));
         assert!(member_queries.take_unsent("m1", Instant::now()).is_empty(), "a query is sent once");
         assert!(!member_queries.complete(response("m2", &query.id)), "another member cannot respond");
         assert!(!member_queries.complete(response("m1", "c1-0-0")), "a result for an earlier query is ignored");
         assert!(member_queries.complete(response("m1", &query.id)));
         assert!(!member_queries.complete(response("m1", &query.id)), "a result is accepted once");
-        assert_eq!(handle.results(QUERY_TIMEOUT).await, Ok(vec![QueryResult::Values(vec!["1".to_owned()])]));
+        assert_eq!(handle.results(QUERY_TIMEOUT).await, Ok(vec![QueryResult::Values(vec![1.0])]));
     }
 
     #[tokio::test]
@@ -273,7 +269,7 @@ mod tests {
 
     #[test]
     fn result_with_too_many_values_fails() {
-        let many = QueryResult::Values(vec!["1".to_owned(); MAX_VALUES + 1]);
+        let many = QueryResult::Values(vec![1.0; MAX_VALUES + 1]);
         assert!(matches!(limit_values(many), QueryResult::Failed(reason) if reason.contains("1001 values")));
     }
 }

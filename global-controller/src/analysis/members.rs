@@ -1,104 +1,80 @@
-//! Measurements from each member's own Prometheus, queried through its agent (`analysis.from: Member`).
+//! Runs queries through the agents of members: checks, and metric queries with `analysis.from: Member`.
 
 use std::collections::BTreeMap;
 
-use crds::QueryResult;
-use rollout_core::{MeasurementRequest, PrometheusResult};
+use crds::{AgentInfo, CHECKS_API_LEVEL, ProviderQuery, QueryResult};
+use rollout_core::{Millis, Query};
 use tokio::time::Instant;
 
 use super::QueryMetrics;
-use super::member_queries::{MemberQueries, MemberQueryError, QUERY_TIMEOUT};
-use crate::cache::{SharedMirror, StreamWakers};
+use super::member_queries::{MemberQueries, QUERY_TIMEOUT};
+use crate::cache::Caches;
 
 /// The `source` metric label for all member queries. It is not a valid source name.
 const SOURCE_LABEL: &str = "(members)";
 
-/// Runs the requests, given as (member, request), and returns their results in order. All requests for one member are
-/// sent in a single member query.
-pub(super) async fn query_members(
-    mirror: &SharedMirror,
-    streams: &StreamWakers,
-    member_queries: &MemberQueries,
-    metrics: &QueryMetrics,
-    requests: &[(&str, &MeasurementRequest)],
-) -> Vec<Vec<PrometheusResult>> {
-    let mut by_member: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-    for (index, (member, _)) in requests.iter().enumerate() {
-        by_member.entry(member).or_default().push(index);
-    }
-    let futures_by_member = by_member.into_iter().map(|(member, indices)| async move {
-        let member_requests: Vec<&MeasurementRequest> =
-            indices.iter().filter_map(|index| requests.get(*index)).map(|(_, request)| *request).collect();
-        let results = query_member(mirror, streams, member_queries, metrics, member, &member_requests).await;
-        indices.into_iter().zip(results).collect::<Vec<_>>()
-    });
-    let mut results: Vec<(usize, Vec<PrometheusResult>)> =
-        futures::future::join_all(futures_by_member).await.into_iter().flatten().collect();
-    results.sort_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, results)| results).collect()
+/// Sends queries to agents and waits for their results.
+pub(super) struct AgentQueries<'a> {
+    pub caches: &'a Caches,
+    pub pending: &'a MemberQueries,
+    pub metrics: &'a QueryMetrics,
 }
 
-/// Runs all requests of one member. They share the same evaluation time.
-async fn query_member(
-    mirror: &SharedMirror,
-    streams: &StreamWakers,
-    member_queries: &MemberQueries,
-    metrics: &QueryMetrics,
-    member: &str,
-    requests: &[&MeasurementRequest],
-) -> Vec<Vec<PrometheusResult>> {
-    let started = std::time::Instant::now();
-    let queries: Vec<String> =
-        requests.iter().flat_map(|request| &request.queries).map(|query| query.text.clone()).collect();
-    let at_millis = requests.first().map_or(0, |request| request.at);
-    let count = queries.len();
-    let results = match send_query(mirror, streams, member_queries, member, (queries, at_millis)).await {
-        Ok(agent_results) if agent_results.len() == count => agent_results.iter().map(to_prometheus_result).collect(),
-        Ok(agent_results) => {
-            failed_results(&format!("the agent returned {} results for {count} queries", agent_results.len()), count)
+impl AgentQueries<'_> {
+    /// Runs the queries, given as (member, query), and returns their results in order. Each member gets one message.
+    pub async fn run(&self, queries: &[(&str, &Query)], at: Millis) -> Vec<QueryResult> {
+        let mut results = BTreeMap::new();
+        let mut by_member: BTreeMap<&str, Vec<(usize, ProviderQuery)>> = BTreeMap::new();
+        for (index, (member, query)) in queries.iter().enumerate() {
+            let mirror = self.caches.mirror.read();
+            match to_agent_query(query, mirror.member(member).and_then(|stored| stored.info.as_ref())) {
+                Ok(query) => by_member.entry(member).or_default().push((index, query)),
+                Err(reason) => drop(results.insert(index, QueryResult::Failed(reason.to_owned()))),
+            }
         }
-        Err(error @ (MemberQueryError::Timeout | MemberQueryError::TooManyPending)) => {
-            vec![PrometheusResult::Unavailable(error.to_string()); count]
-        }
-        Err(error) => failed_results(&error.to_string(), count),
-    };
-    let is_success = |result: &PrometheusResult| matches!(result, PrometheusResult::Values(_));
-    let result = if results.iter().any(is_success) { "ok" } else { "failed" };
-    metrics.record_query(SOURCE_LABEL, result, started.elapsed());
-    let mut results = results.into_iter();
-    requests.iter().map(|request| results.by_ref().take(request.queries.len()).collect()).collect()
-}
-
-async fn send_query(
-    mirror: &SharedMirror,
-    streams: &StreamWakers,
-    member_queries: &MemberQueries,
-    member: &str,
-    request: (Vec<String>, i64),
-) -> Result<Vec<QueryResult>, MemberQueryError> {
-    // Bind the value first, because a guard in the scrutinee would be held through the arms.
-    let has_prometheus = mirror.read().member(member).and_then(|stored| stored.info.as_ref()?.has_prometheus);
-    match has_prometheus {
-        // An agent that does not support queries would drop its stream.
-        None => return Err(MemberQueryError::Unsupported),
-        Some(false) => return Err(MemberQueryError::Unconfigured),
-        Some(true) => {}
+        let batches = by_member.into_iter().map(|(member, queries)| async move {
+            let (indices, queries): (Vec<_>, _) = queries.into_iter().unzip();
+            indices.into_iter().zip(self.run_batch(member, queries, at).await)
+        });
+        results.extend(futures::future::join_all(batches).await.into_iter().flatten());
+        results.into_values().collect()
     }
-    let handle = member_queries.start_query(member, request, Instant::now())?;
-    streams.wake(member);
-    handle.results(QUERY_TIMEOUT).await
-}
 
-fn to_prometheus_result(agent_result: &QueryResult) -> PrometheusResult {
-    match agent_result.parse_values() {
-        Ok(values) => PrometheusResult::Values(values),
-        Err(reason) if matches!(agent_result, QueryResult::Unavailable(_)) => PrometheusResult::Unavailable(reason),
-        Err(reason) => PrometheusResult::Failed(reason),
+    async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Millis) -> Vec<QueryResult> {
+        let (started, count) = (Instant::now(), queries.len());
+        let response = async {
+            let handle = self.pending.start_query(member, (queries, at), started)?;
+            self.caches.streams.wake(member);
+            handle.results(QUERY_TIMEOUT).await
+        };
+        let results = match response.await {
+            Ok(results) if results.len() == count => results,
+            Ok(results) => {
+                let reason = format!("the agent returned {} results for {count} queries", results.len());
+                vec![QueryResult::Failed(reason); count]
+            }
+            Err(error) => vec![QueryResult::Unavailable(error.to_string()); count],
+        };
+        let is_error = |result: &QueryResult| matches!(result, QueryResult::Failed(_) | QueryResult::Unavailable(_));
+        self.metrics.record_query(
+            SOURCE_LABEL,
+            if results.iter().all(is_error) { "failed" } else { "ok" },
+            started.elapsed(),
+        );
+        results
     }
 }
 
-fn failed_results(reason: &str, count: usize) -> Vec<PrometheusResult> {
-    vec![PrometheusResult::Failed(reason.to_owned()); count]
+/// Returns the query to send, or why the agent cannot run it. An agent that cannot parse a query drops its stream.
+fn to_agent_query(query: &Query, agent: Option<&AgentInfo>) -> Result<ProviderQuery, &'static str> {
+    let runs_checks = agent.is_some_and(|agent| agent.api_level >= CHECKS_API_LEVEL);
+    match (&query.check, agent.and_then(|agent| agent.has_prometheus)) {
+        (Some(check), _) if runs_checks => Ok(ProviderQuery::Check(check.clone())),
+        (Some(_), _) => Err("the agent is too old for Jobs and web checks; upgrade the member chart"),
+        (None, Some(true)) => Ok(ProviderQuery::Metric(query.text.clone())),
+        (None, Some(false)) => Err("the agent has no --prometheus-url"),
+        (None, None) => Err("the agent reports no Prometheus; it may be too old for analysis.from: Member"),
+    }
 }
 
 #[cfg(test)]

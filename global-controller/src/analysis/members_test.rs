@@ -20,18 +20,19 @@ async fn replica_with_agents(flags: [Option<bool>; 2]) -> TestReplica {
 }
 
 /// Returns the results by metric and then by member. `agents` lists (member, the values that its agent responds with).
-async fn collect_results(replica: &TestReplica, agents: &[(&str, &[&str])]) -> Vec<PrometheusResult> {
+async fn collect_results(replica: &TestReplica, agents: &[(&str, &[f64])]) -> Vec<QueryResult> {
     let mut due = due_measurements(replica).requests;
     due.sort_by_key(|request| request.key.clone());
-    let requests: Vec<_> = due.iter().map(|request| (request.key.member.as_deref().unwrap(), request)).collect();
+    let requests: Vec<_> =
+        due.iter().map(|request| (request.key.member.as_deref().unwrap(), &request.queries[0])).collect();
     let streams: Vec<_> = agents.iter().map(|(member, _)| replica.caches.streams.subscribe(member)).collect();
     let responding = async {
         for ((member, values), stream) in agents.iter().zip(&streams) {
             assert!(stream.has_changed().unwrap(), "the stream of {member} was not woken");
             let [member_query]: [_; 1] = replica.member_queries.take_unsent(member, Instant::now()).try_into().unwrap();
             assert_eq!((member_query.queries.len(), member_query.at_millis), (2, due[0].at));
-            assert!(member_query.queries.iter().all(|query| query.contains(member)), "{member_query:?}");
-            let results = values.iter().map(|value| QueryResult::Values(vec![(*value).to_owned()])).collect();
+            assert!(member_query.queries.iter().all(|query| format!("{query:?}").contains(member)), "{member_query:?}");
+            let results = values.iter().map(|value| QueryResult::Values(vec![*value])).collect();
             assert!(replica.member_queries.complete(MemberQueryResponse {
                 member: (*member).to_owned(),
                 id: member_query.id,
@@ -39,25 +40,21 @@ async fn collect_results(replica: &TestReplica, agents: &[(&str, &[&str])]) -> V
             }));
         }
     };
-    let querying = query_members(
-        &replica.caches.mirror,
-        &replica.caches.streams,
-        &replica.member_queries,
-        &replica.metrics.queries,
-        &requests,
-    );
+    let agents =
+        AgentQueries { caches: &replica.caches, pending: &replica.member_queries, metrics: &replica.metrics.queries };
+    let querying = agents.run(&requests, due[0].at);
     // The first future is polled first and starts all queries before it waits.
-    futures::future::join(querying, responding).await.0.concat()
+    futures::future::join(querying, responding).await.0
 }
 
-fn value(value: f64) -> PrometheusResult {
-    PrometheusResult::Values(vec![value])
+fn value(value: f64) -> QueryResult {
+    QueryResult::Values(vec![value])
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_member_gets_one_query_and_its_own_results() {
     let replica = replica_with_agents([Some(true); 2]).await;
-    let results = collect_results(&replica, &[("m001", &["2", "4"]), ("m000", &["1", "3"])]).await;
+    let results = collect_results(&replica, &[("m001", &[2.0, 4.0]), ("m000", &[1.0, 3.0])]).await;
     assert_eq!(results, [1.0, 2.0, 3.0, 4.0].map(value));
     replica.close().await;
 }
@@ -65,9 +62,9 @@ async fn each_member_gets_one_query_and_its_own_results() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_27_invalid_response_does_not_affect_other_members() {
     let replica = replica_with_agents([Some(true); 2]).await;
-    for values in [&["0"][..], &["0", "0", "0"], &["fine", ""]] {
-        let results = collect_results(&replica, &[("m000", values), ("m001", &["2", "4"])]).await;
-        assert!(matches!(results[..], [PrometheusResult::Failed(_), _, PrometheusResult::Failed(_), _]), "{results:?}");
+    for values in [&[0.0][..], &[0.0, 0.0, 0.0]] {
+        let results = collect_results(&replica, &[("m000", values), ("m001", &[2.0, 4.0])]).await;
+        assert!(matches!(results[..], [QueryResult::Failed(_), _, QueryResult::Failed(_), _]), "{results:?}");
         assert_eq!((&results[1], &results[3]), (&value(2.0), &value(4.0)));
     }
     replica.close().await;
@@ -76,9 +73,7 @@ async fn rule_27_invalid_response_does_not_affect_other_members() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_49_agent_without_prometheus_support_gets_no_query() {
     let replica = replica_with_agents([None, Some(false)]).await;
-    let reasons = [MemberQueryError::Unsupported, MemberQueryError::Unconfigured]
-        .map(|error| PrometheusResult::Failed(error.to_string()));
-    assert_eq!(collect_results(&replica, &[]).await[..2], reasons);
+    assert!(matches!(collect_results(&replica, &[]).await[..2], [QueryResult::Failed(_), QueryResult::Failed(_)]));
     assert!(member_names(2).iter().all(|member| replica.member_queries.take_unsent(member, Instant::now()).is_empty()));
     replica.close().await;
 }

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use prometheus_query::QueryOutput;
+use crds::QueryResult;
+
 use rollout_core::{
-    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, PrometheusResult, QueryTarget,
-    Sample, SampleKey, build_round, measurements_due,
+    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, Millis, Sample, SampleKey, build_round,
+    measurements_due,
 };
 use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::task::{Id, JoinError, JoinSet};
@@ -18,12 +19,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::queries::{self, SourceQuery};
-use super::{EvalTimes, MemberQueries, Sources, members};
+use super::providers::{Measurer, run_requests};
+use crate::cache::SharedMirror;
 use crate::cache::bus::DirtySet;
 use crate::cache::bus::Notification;
-use crate::cache::{Caches, SharedMirror};
-use crate::common::metrics::Metrics;
+
 use crate::common::{clock, keys, records};
 use crate::status::history;
 
@@ -34,16 +34,6 @@ const WRITE_BATCH_SIZE: usize = 50;
 const DEBOUNCE_FACTOR: u32 = 10;
 /// Delay before retrying a round whose samples could not be written.
 const RETRY_DELAY_MILLIS: Millis = 1000;
-
-/// What a measurement round reads, queries and writes. Shared by the tasks of all rounds.
-pub(crate) struct Measurer {
-    /// Snapshots of the caches determine which measurements are due.
-    pub caches: Arc<Caches>,
-    pub store: Store,
-    pub metrics: Arc<Metrics>,
-    pub sources: Arc<Sources>,
-    pub member_queries: Arc<MemberQueries>,
-}
 
 /// Takes measurements while this replica is the leader.
 pub(crate) async fn run(measurer: Arc<Measurer>, term_fence: TermFence, stop: CancellationToken) {
@@ -138,7 +128,10 @@ impl RoundScheduler {
 
     fn start_rounds(&mut self, uids: BTreeSet<String>) {
         let is_measured = |uid: &String| {
-            self.measurer.caches.mirror.read().rollout(uid).is_some_and(|stored| stored.state.is_measured())
+            let mirror = self.measurer.caches.mirror.read();
+            // The checks of a closed gate are still canceled.
+            mirror.rollout(uid).is_some_and(|stored| stored.state.is_measured())
+                || mirror.samples(uid).values().any(|sample| sample.check.is_some())
         };
         let (open, closed): (Vec<String>, Vec<String>) = uids.into_iter().partition(is_measured);
         for uid in closed {
@@ -215,8 +208,13 @@ async fn measure(
     let completed = requests.iter().zip(&results).zip(&samples);
     let completed: Vec<_> =
         completed.map(|((request, results), samples)| CompletedMeasurement { request, results, samples }).collect();
+    // A check that runs once has only this round, so it decides how long the round is kept.
+    let recorded = completed
+        .iter()
+        .filter_map(CompletedMeasurement::recorded_sample)
+        .min_by_key(|(_, sample)| sample.check.is_none());
     let history_ops = build_round(&completed)
-        .map(|round| history::record_round(uid, &round, &previous_samples, samples.first().map_or(&[], Vec::as_slice)));
+        .map(|round| history::record_round(uid, &round, &previous_samples, recorded.map_or(&[], std::slice::from_ref)));
     let history_ops = history_ops
         .transpose()
         .inspect_err(|error| tracing::error!(uid, %error, "failed to encode a measurement round"));
@@ -231,11 +229,7 @@ async fn measure(
 ///
 /// `good` and `total` are separate requests. If Prometheus ingests a late sample between them, they cover different
 /// periods despite the same evaluation time, and a healthy revision appears to fail.
-async fn confirm_failed_rates(
-    measurer: &Measurer,
-    requests: &[MeasurementRequest],
-    results: &mut [Vec<PrometheusResult>],
-) {
+async fn confirm_failed_rates(measurer: &Measurer, requests: &[MeasurementRequest], results: &mut [Vec<QueryResult>]) {
     let mut unconfirmed: Vec<_> =
         requests.iter().zip(results).filter(|(request, results)| request.is_failed_rate(results)).collect();
     for _ in 0..2 {
@@ -243,67 +237,10 @@ async fn confirm_failed_rates(
         let mut new_results = run_requests(measurer, &repeated).await.into_iter();
         unconfirmed.retain_mut(|(_, results)| {
             // An outage does not cancel a failure.
-            let has_value =
-                |result: &PrometheusResult| matches!(result, PrometheusResult::Values(values) if !values.is_empty());
+            let has_value = |result: &QueryResult| matches!(result, QueryResult::Values(values) if !values.is_empty());
             let new = new_results.next().filter(|new| new.iter().all(has_value) && new != *results);
             new.map(|new| **results = new).is_some()
         });
-    }
-}
-
-/// Returns the query results of each request. The requests of different stages can have different targets.
-pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<PrometheusResult>> {
-    let Measurer { caches, metrics, sources, member_queries, .. } = measurer;
-    let member_requests: Vec<(&str, &MeasurementRequest)> = requests.iter().filter_map(as_member_request).collect();
-    let (from_members, from_sources) = tokio::join!(
-        members::query_members(&caches.mirror, &caches.streams, member_queries, &metrics.queries, &member_requests),
-        query_sources(sources, requests),
-    );
-    let (mut from_members, mut from_sources) = (from_members.into_iter(), from_sources.into_iter());
-    let results = requests.iter().map(|request| match request.target {
-        QueryTarget::Member(_) => from_members.next().unwrap_or_default(),
-        QueryTarget::Source(_) => from_sources.by_ref().take(request.queries.len()).collect(),
-    });
-    results.collect()
-}
-
-/// Returns one result for each query of the requests that use a source, in order.
-async fn query_sources(sources: &Sources, requests: &[MeasurementRequest]) -> Vec<PrometheusResult> {
-    fn key<'a>(one: &SourceQuery<'a>) -> (&'a str, EvalTimes, &'a str) {
-        (one.source, one.times, &one.query.text)
-    }
-    let queries: Vec<SourceQuery<'_>> =
-        requests.iter().flat_map(|request| source_queries(request, EvalTimes::At(request.at))).collect();
-    // The preflights of all members contain the same fleet-wide queries, which are sent once.
-    let distinct: BTreeMap<_, SourceQuery<'_>> = queries.iter().map(|one| (key(one), *one)).collect();
-    let outputs = queries::run_queries(sources, &distinct.values().copied().collect::<Vec<_>>()).await;
-    let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs.into_iter().flatten()).collect();
-    queries.iter().filter_map(|one| by_key.get(&key(one)).cloned()).map(to_prometheus_result).collect()
-}
-
-fn as_member_request(request: &MeasurementRequest) -> Option<(&str, &MeasurementRequest)> {
-    match &request.target {
-        QueryTarget::Member(member) => Some((member, request)),
-        QueryTarget::Source(_) => None,
-    }
-}
-
-/// Returns the queries of a measurement that uses a source, and none for one that uses a member.
-pub(crate) fn source_queries(request: &MeasurementRequest, times: EvalTimes) -> impl Iterator<Item = SourceQuery<'_>> {
-    let source = match &request.target {
-        QueryTarget::Source(source) => Some(source.as_str()),
-        QueryTarget::Member(_) => None,
-    };
-    request.queries.iter().filter_map(move |query| Some(SourceQuery { source: source?, query, times }))
-}
-
-/// Converts a Prometheus result to the core's type, dropping the labels.
-pub(crate) fn to_prometheus_result(result: QueryOutput) -> PrometheusResult {
-    match result {
-        QueryOutput::Vector(series) => PrometheusResult::Values(series.into_iter().map(|(_, value)| value).collect()),
-        QueryOutput::Scalar(value) => PrometheusResult::Values(vec![value]),
-        QueryOutput::Failed(failure) if failure.is_outage() => PrometheusResult::Unavailable(failure.to_string()),
-        QueryOutput::Failed(failure) => PrometheusResult::Failed(failure.to_string()),
     }
 }
 

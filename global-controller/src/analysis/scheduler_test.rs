@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use crds::Verdict;
+use rollout_core::QueryTarget;
 
 use super::*;
 use crate::testing::environment::wait_until;
@@ -201,10 +202,10 @@ async fn panicking_gate_is_retried_after_delay() {
 async fn rule_54_same_query_gets_the_result_of_its_own_target() {
     let replica = replica_with_two_members().await;
     let mut requests = vec![due_measurements(&replica).requests.remove(0); 3];
-    requests[0].target = QueryTarget::Source("unknown".to_owned());
-    requests[1].target = QueryTarget::Member("m000".to_owned());
+    requests[0].queries[0].target = QueryTarget::Source("unknown".to_owned());
+    requests[1].queries[0].target = QueryTarget::Member("m000".to_owned());
     let results = run_requests(&replica.measurer(), &requests).await;
-    let has_values: Vec<bool> = results.iter().map(|each| matches!(each[0], PrometheusResult::Values(_))).collect();
+    let has_values: Vec<bool> = results.iter().map(|each| matches!(each[0], QueryResult::Values(_))).collect();
     assert_eq!(has_values, [false, false, true], "{results:?}");
     replica.close().await;
 }

@@ -79,10 +79,16 @@ async fn member_query_wakes_stream_on_follower() {
     let stream = pair.follower.caches.streams.subscribe("m");
     let start_query = || {
         pair.follower.caches.liveness.record_local_heartbeat("m");
-        pair.leader.member_queries.start_query("m", (vec!["up".to_owned()], 7), Instant::now()).unwrap()
+        pair.leader
+            .member_queries
+            .start_query("m", (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), Instant::now())
+            .unwrap()
     };
     pair.forward_once(start_query).await;
     assert!(stream.has_changed().unwrap());
-    assert_eq!(pair.follower.member_queries.take_unsent("m", Instant::now())[0].queries, ["up"]);
+    assert_eq!(
+        pair.follower.member_queries.take_unsent("m", Instant::now())[0].queries,
+        [crds::ProviderQuery::Metric("up".to_owned())]
+    );
     pair.close().await;
 }

@@ -134,7 +134,7 @@ pub(crate) fn record_round(
         records::put(JournalPartition { retention, name: &name }.key(journal_time(round.at), "round"), round)
     };
     let mut operations = vec![put(Retention::Short)?];
-    if is_first_of_minute || round.has_failure() {
+    if is_first_of_minute || round.has_failure() || sample.check.is_some() {
         operations.push(put(Retention::Long)?);
     }
     Ok(operations)

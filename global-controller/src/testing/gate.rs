@@ -139,7 +139,7 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
             inputs.assignments.iter().map(|(name, item)| (name.clone(), successful_report(item).status)).collect();
         state = decision.state;
         for request in measurements_due(&state, &inputs).requests.iter().filter(|request| request.is_preflight()) {
-            let results = vec![rollout_core::PrometheusResult::Values(vec![0.0]); request.queries.len()];
+            let results = vec![crds::QueryResult::Values(vec![0.0]); request.queries.len()];
             let samples = request.record_results(&inputs.samples, &results);
             inputs.samples.extend(samples);
         }

@@ -34,7 +34,12 @@ const QUERIES: [&str; 17] = [
 
 fn query(template: &str, member: usize) -> Query {
     let pattern = MemberPattern { marked: template.replace('$', MEMBER_MARK), value: member_name(member) };
-    Query { text: template.replace('$', &member_name(member)), member_pattern: Some(pattern) }
+    Query {
+        target: rollout_core::QueryTarget::default(),
+        check: None,
+        text: template.replace('$', &member_name(member)),
+        member_pattern: Some(pattern),
+    }
 }
 
 /// Formats a result for comparison, so that NaN equals itself. The member label is dropped, because the caller already

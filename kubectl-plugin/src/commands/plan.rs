@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
 use crds::{
-    BackTest, BackTestedGate, MeasuredFrom, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedStep,
+    BackTest, BackTestedGate, PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep,
 };
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
@@ -223,26 +223,16 @@ fn format_names(names: &[String]) -> String {
 }
 
 fn is_same_gate(gate: &PlannedGate, other_gate: &PlannedGate) -> bool {
-    let metrics = |gate: &PlannedGate| -> Vec<(String, String)> {
-        gate.metrics.iter().map(|metric| (metric.name.clone(), metric.condition.clone())).collect()
-    };
-    metrics(gate) == metrics(other_gate) && gate.source == other_gate.source && gate.from == other_gate.from
+    fn summary(metric: &PlannedMetric) -> [&String; 3] {
+        [&metric.name, &metric.condition, &metric.schedule]
+    }
+    gate.metrics.iter().map(summary).eq(other_gate.metrics.iter().map(summary))
 }
 
 fn format_gate(step: &PlannedStep, gate: &PlannedGate) -> String {
-    let source = match (gate.from, gate.source.as_str()) {
-        (MeasuredFrom::Member, _) => " each cluster's own Prometheus".to_owned(),
-        (MeasuredFrom::Hub, "") => String::new(),
-        (MeasuredFrom::Hub, source) => format!(" source \"{source}\""),
-    };
-    let mut text = format!(
-        "\nGate from {}: queries{source} every {}s and requires {} measurements per series\n",
-        format_step(&step.stage, step.number),
-        gate.interval_seconds,
-        gate.measurements
-    );
+    let mut text = format!("\nGate from {}:\n", format_step(&step.stage, step.number));
     for metric in &gate.metrics {
-        let _ = writeln!(text, "  {}: {}", metric.name, metric.condition);
+        let _ = writeln!(text, "  {}: {} ({})", metric.name, metric.condition, metric.schedule);
         let suffix = metric.member.as_ref().map_or_else(String::new, |member| format!(" (cluster {member})"));
         for query in &metric.queries {
             let _ = writeln!(text, "    {}{suffix}", query.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -295,9 +285,9 @@ mod tests {
     #[test]
     fn plan_shows_steps_gates_and_back_test() {
         let gate = |series: i32| {
-            json!({"source": "central", "series": series, "intervalSeconds": 30, "measurements": 10, "metrics": [
+            json!({"series": series, "metrics": [
                 {"name": "success-rate", "member": "m1", "queries": ["good{c=\"m1\"}", "total{c=\"m1\"}"],
-                 "condition": "at least 99.5% of at least 100 requests succeed"}]})
+                 "condition": "at least 99.5% of at least 100 requests succeed", "schedule": "every 30s"}]})
         };
         let step = |number: i32, members: i32, adds: &[&str]| {
             let (pause, soak) = if number == 2 { (0, 300) } else { (300, 0) };
@@ -324,8 +314,8 @@ mod tests {
              1      50%      1/2        1             0              5m        -          1        m1\n\
              2      100%     2/2        1             0              5m soak   -          2        m2\n\
              \n\
-             Gate from step 1: queries source \"central\" every 30s and requires 10 measurements per series\n\
-             \x20 success-rate: at least 99.5% of at least 100 requests succeed\n\
+             Gate from step 1:\n\
+             \x20 success-rate: at least 99.5% of at least 100 requests succeed (every 30s)\n\
              \x20   good{c=\"m1\"} (cluster m1)\n\
              \x20   total{c=\"m1\"} (cluster m1)\n\
              \n\

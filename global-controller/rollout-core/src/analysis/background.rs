@@ -30,7 +30,8 @@ impl<'a> ActiveGate<'a> {
     pub(super) fn measures(&self, metric: &Metric) -> bool {
         match metric.rule {
             _ if !self.background => true,
-            Rule::Values { .. } => true,
+            _ if !metric.schedule.background && !self.run.has_only_background_analysis() => false,
+            Rule::Values { .. } | Rule::Check { .. } => !metric.rule.runs_once(),
             Rule::SuccessRate { .. } => !self.has_comparison() || self.run.has_only_background_analysis(),
             Rule::Drop { .. } => false,
         }

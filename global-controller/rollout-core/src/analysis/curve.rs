@@ -4,51 +4,68 @@
 
 use std::collections::BTreeMap;
 
-use crds::{MeasurementRound, MetricRound, Verdict};
+use crds::{CheckResult, MeasurementRound, MetricRound, QueryResult, Verdict};
 
 use super::request::MeasurementRequest;
-use crate::{PrometheusResult, Rule, Sample, SampleKey};
+use crate::gate::sample::CheckPhase;
+use crate::{Rule, Sample, SampleKey};
 
 /// The maximum number of per-member values that a round stores for each metric.
 const MAX_MEMBERS: usize = 100;
+/// The maximum number of check results that a round stores for each metric.
+const MAX_CHECKS: usize = 10;
 
 /// A measurement request with its results.
 pub struct CompletedMeasurement<'a> {
     /// The request.
     pub request: &'a MeasurementRequest,
     /// The results of its queries. Empty if no query was sent.
-    pub results: &'a [PrometheusResult],
+    pub results: &'a [QueryResult],
     /// The resulting samples.
     pub samples: &'a [(SampleKey, Sample)],
 }
 
+impl<'a> CompletedMeasurement<'a> {
+    /// Returns the sample that the history shows. A preflight, a cancellation and an unfinished check have none.
+    pub fn recorded_sample(&self) -> Option<&'a (SampleKey, Sample)> {
+        let is_finished = |sample: &Sample| sample.check_phase().is_none_or(|phase| phase == CheckPhase::Finished);
+        self.samples.first().filter(|(_, sample)| self.request.metric().is_some() && is_finished(sample))
+    }
+}
+
 /// Combines the measurements taken at one time into a round for the history. Returns `None` if nothing was measured.
 pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<MeasurementRound> {
-    let first = completed.first()?;
+    let first = completed.iter().find(|item| item.recorded_sample().is_some())?;
     let step = i64::try_from(first.request.step_number).unwrap_or(i64::MAX);
     let mut values: BTreeMap<&str, Vec<(String, f64, Verdict)>> = BTreeMap::new();
     let mut round =
         MeasurementRound { at: first.request.at, stage: first.request.stage.clone(), step, metrics: BTreeMap::new() };
     for item in completed {
-        // A preflight says nothing about the revision.
-        let Some((key, sample)) = item.samples.first().filter(|_| !item.request.is_preflight()) else { continue };
-        let metric_round = round
-            .metrics
-            .entry(item.request.metric.name.clone())
-            .or_insert_with(|| empty_round(&item.request.metric.rule));
+        let Some(((key, sample), metric)) = item.recorded_sample().zip(item.request.metric()) else { continue };
+        let metric_round = round.metrics.entry(metric.name.clone()).or_insert_with(|| empty_round(&metric.rule));
         let count = match sample.verdict {
             Verdict::Pass => &mut metric_round.passed,
             Verdict::Fail => &mut metric_round.failed,
             Verdict::Inconclusive | Verdict::NoData => &mut metric_round.unknown,
         };
         *count += 1;
+        if metric.rule.check().is_some() {
+            let checks = &mut metric_round.checks;
+            checks.push(CheckResult {
+                member: key.member.clone(),
+                verdict: sample.verdict,
+                detail: sample.detail.clone(),
+            });
+            checks.sort_by_key(|check| (check.verdict != Verdict::Fail, check.verdict == Verdict::Pass));
+            checks.truncate(MAX_CHECKS);
+        }
         let Some((value, control)) = chart_values(item, sample) else { continue };
         metric_round.control = control;
-        if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &item.request.metric.rule) {
+        if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &metric.rule) {
             metric_round.at_least = Some(control - max_drop.ratio());
         }
         let member = key.member.clone().unwrap_or_default();
-        values.entry(&item.request.metric.name).or_default().push((member, value, sample.verdict));
+        values.entry(&metric.name).or_default().push((member, value, sample.verdict));
     }
     for (metric, mut values) in values {
         let Some(metric_round) = round.metrics.get_mut(metric) else { continue };
@@ -63,7 +80,7 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         let member_values = values.into_iter().filter(|(member, ..)| !member.is_empty()).take(MAX_MEMBERS);
         metric_round.members = member_values.map(|(member, value, _)| (member, value)).collect();
     }
-    (!round.metrics.is_empty()).then_some(round)
+    Some(round)
 }
 
 /// Returns a metric round that has thresholds but no values yet.
@@ -72,6 +89,7 @@ fn empty_round(rule: &Rule) -> MetricRound {
         Rule::SuccessRate { minimum, .. } => {
             MetricRound { is_share: true, at_least: Some(minimum.ratio()), ..MetricRound::default() }
         }
+        Rule::Check { .. } => MetricRound::default(),
         // The threshold depends on the control group.
         Rule::Drop { .. } => MetricRound { is_share: true, ..MetricRound::default() },
         Rule::Values { condition, .. } => {
@@ -84,11 +102,8 @@ fn empty_round(rule: &Rule) -> MetricRound {
 /// Returns `(value of the measurement, value of the control group)`, or `None` if there is no finite value. Only a
 /// comparison has a control group value.
 fn chart_values(completed: &CompletedMeasurement<'_>, sample: &Sample) -> Option<(f64, Option<f64>)> {
-    let first_value = |result: &PrometheusResult| match result {
-        PrometheusResult::Values(values) => values.first().copied(),
-        PrometheusResult::Failed(_) | PrometheusResult::Unavailable(_) => None,
-    };
-    let (value, control) = match (&completed.request.metric.rule, completed.results) {
+    let first_value = |result: &QueryResult| result.values().ok()?.first().copied();
+    let (value, control) = match (&completed.request.metric()?.rule, completed.results) {
         (Rule::SuccessRate { .. }, [good, total]) => {
             let share = first_value(good)? / first_value(total)?;
             // The rate of zero requests is NaN, which `min` would turn into 1.
@@ -98,7 +113,7 @@ fn chart_values(completed: &CompletedMeasurement<'_>, sample: &Sample) -> Option
             let (updated, control) = sample.comparison.as_ref()?.success_rates()?;
             (updated, Some(control))
         }
-        (Rule::Values { condition, .. }, [PrometheusResult::Values(values)]) if !values.is_empty() => {
+        (Rule::Values { condition, .. }, [QueryResult::Values(values)]) if !values.is_empty() => {
             (condition.value(values), None)
         }
         _ => return None,
@@ -111,10 +126,15 @@ mod tests {
     use crds::Revision;
 
     use super::*;
-    use crate::{GateId, Measurement, Metric, QueryTarget, Template};
+    use crate::{GateId, Measurement, Metric, Template};
 
     fn request(member: Option<&str>, rule: Rule) -> MeasurementRequest {
-        let metric = Metric { name: "errors".to_owned(), rule };
+        let metric = Metric {
+            name: "errors".to_owned(),
+            rule,
+            source: crate::MetricSource::default(),
+            schedule: crate::AnalysisSchedule::default(),
+        };
         let key = SampleKey { metric: metric.name.clone(), member: member.map(str::to_owned), background: false };
         MeasurementRequest {
             stage: String::new(),
@@ -123,16 +143,13 @@ mod tests {
             step_number: 2,
             background_series: None,
             revision: Revision("7a".into()),
-            target: QueryTarget::Source(String::new()),
             queries: Vec::new(),
             at: 9000,
             window_seconds: 9,
             range_violation: None,
-            metric,
+            purpose: crate::analysis::request::RequestPurpose::Measure(Box::new(metric)),
             compared: Vec::new(),
-            interval: 5000,
             unresolved: None,
-            preflight: None,
         }
     }
 
@@ -141,13 +158,13 @@ mod tests {
         let rule = Rule::Values { query: Template::builtin("q"), condition: "value < 0.25".parse().unwrap() };
         let requests: Vec<MeasurementRequest> =
             (0..150).map(|n| request(Some(&format!("m{n:03}")), rule.clone())).collect();
-        let results: Vec<[PrometheusResult; 1]> =
-            (0..150).map(|n| [PrometheusResult::Values(vec![f64::from(n) / 500.0])]).collect();
+        let results: Vec<[QueryResult; 1]> =
+            (0..150).map(|n| [QueryResult::Values(vec![f64::from(n) / 500.0])]).collect();
         let samples: Vec<_> = requests
             .iter()
             .zip(&results)
             .map(|(request, results)| {
-                request.record_measurement(&crate::Samples::default(), &request.metric.measure(results))
+                request.record_measurement(&crate::Samples::default(), &request.metric().unwrap().rule.measure(results))
             })
             .collect();
         let completed = requests.iter().zip(&results).zip(&samples);
@@ -169,7 +186,7 @@ mod tests {
         let rule = Rule::Values { query: Template::builtin("q"), condition: "value >= 1".parse().unwrap() };
         let request = request(None, rule);
         let samples = request.record_measurement(&crate::Samples::default(), &Measurement::inconclusive("no answer"));
-        let results = [PrometheusResult::Failed("no answer".to_owned())];
+        let results = [QueryResult::Failed("no answer".to_owned())];
         let round =
             build_round(&[CompletedMeasurement { request: &request, results: &results, samples: &samples }]).unwrap();
         let errors = &round.metrics["errors"];

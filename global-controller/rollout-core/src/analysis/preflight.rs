@@ -7,13 +7,11 @@ use crds::{Verdict, short_sha256};
 
 use super::control_group::{MAX_COMPARED, control_group_candidates};
 use super::missing_source;
-use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryTarget};
+use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, RequestPurpose};
+use crate::model::placeholders::QueryScope;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally};
-use crate::{
-    Condition, Gate, GateId, Inputs, MemberPhase, Metric, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey,
-    Template,
-};
+use crate::{Gate, GateId, Inputs, MemberPhase, Millis, Query, RolloutState, Run, Sample, SampleKey};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(super) const SERIES: &str = "_preflight";
@@ -132,7 +130,7 @@ impl<'a> Preflight<'a> {
             due.obsolete.retain(|key| key.metric != SERIES);
         }
         let next_at = if at <= now { now + RETRY_MILLIS } else { at };
-        due.next_at = due.next_at.into_iter().chain([next_at]).min();
+        due.wake_at(next_at);
     }
 
     /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
@@ -172,25 +170,29 @@ impl<'a> Preflight<'a> {
 
     fn hash(&self, queries: &[Query]) -> String {
         let watchdog = self.gate.alerts.as_ref().and_then(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)));
-        let texts: Vec<&str> = queries.iter().map(|query| query.text.as_str()).collect();
+        let texts: Vec<_> = queries.iter().map(|query| (&query.text, &query.check)).collect();
+        let sources: Vec<_> = self.gate.metrics.iter().map(|metric| &metric.source.name).collect();
         // Serializing plain data cannot fail.
-        short_sha256(&serde_json::to_string(&(&self.gate.source, watchdog, texts)).unwrap_or_default())
+        short_sha256(&serde_json::to_string(&(sources, watchdog, texts)).unwrap_or_default())
     }
 
     /// Returns the metrics and the queries for a member, or `None` if a placeholder has no value.
     fn queries(&self, member: &str) -> Option<(Vec<PreflightMetric>, Vec<Query>)> {
         // A comparison repeats the queries of the success rate.
         let metrics = self.gate.metrics.iter().filter(|metric| !metric.rule.is_comparison());
-        let queries = metrics.flat_map(|metric| {
-            let scope = (self.inputs, self.gate.is_per_member(metric).then_some(member));
-            let render = move |template: &Template| {
-                let query = self.run.render_query(self.gate, &template.without_fallbacks(), scope, WINDOW_SECONDS);
-                let requires_one_series = metric.rule.requires_one_series();
-                Some((PreflightMetric { name: metric.name.clone(), requires_one_series }, query.ok()?))
+        let (mut owners, mut queries) = (Vec::new(), Vec::new());
+        for metric in metrics {
+            let scope = QueryScope {
+                rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
+                member: metric.is_per_member().then_some(member),
+                window_seconds: WINDOW_SECONDS,
+                gate: None,
             };
-            metric.rule.templates().into_iter().map(render)
-        });
-        queries.collect()
+            queries.extend(self.run.render_metric(metric, scope, self.inputs).ok()?);
+            let requires_one_series = metric.rule.requires_one_series();
+            owners.resize(queries.len(), PreflightMetric { name: metric.name.clone(), requires_one_series });
+        }
+        Some((owners, queries))
     }
 
     /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
@@ -198,27 +200,10 @@ impl<'a> Preflight<'a> {
         let (metrics, queries) = self.queries(member)?;
         let missing_watchdog =
             self.gate.alerts.as_ref().and_then(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
-        let source = QueryTarget::Source(self.gate.source.clone());
-        // A preflight applies no rule.
-        let rule = Rule::Values { query: Template::builtin(""), condition: Condition::any_count() };
-        Some(MeasurementRequest {
-            key: key(member),
-            gate: self.gate_id(),
-            stage: self.run.stage_name().to_owned(),
-            step_number: self.run.step_number(),
-            background_series: None,
-            revision: self.run.revision.clone(),
-            target: if self.gate.from.is_hub() { source } else { QueryTarget::Member(member.to_owned()) },
-            preflight: Some(PreflightCheck { hash: self.hash(&queries), metrics, missing_watchdog }),
-            queries,
-            at: self.inputs.now,
-            window_seconds: WINDOW_SECONDS,
-            range_violation: None,
-            metric: Metric { name: SERIES.to_owned(), rule },
-            compared: Vec::new(),
-            interval: RETRY_MILLIS,
-            unresolved: None,
-        })
+        let purpose =
+            RequestPurpose::Preflight(PreflightCheck { hash: self.hash(&queries), metrics, missing_watchdog });
+        let request = MeasurementRequest::new(self.run, key(member), self.gate_id(), purpose, self.inputs.now);
+        Some(MeasurementRequest { queries, window_seconds: WINDOW_SECONDS, ..request })
     }
 }
 

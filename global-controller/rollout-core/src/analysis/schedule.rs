@@ -2,17 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::gate::sample::CheckPhase;
+use crds::{Check, CheckOperation};
+
 use super::ActiveGate;
+use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::compared_members;
 use super::preflight::{self, Preflight};
-use super::request::{DueMeasurements, MeasurementRequest, QueryTarget};
+use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
 use super::series::Series;
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
-use crate::{GateId, Inputs, Millis, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Stage, Template};
+use crate::model::placeholders::QueryScope;
+use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Run, Sample, SampleKey, Stage};
 
 /// The lowest limit of `{{window}}` in a rollback window. It covers four scrapes at the usual interval of 15s.
 const MIN_WINDOW_SECONDS: u32 = 60;
+/// The shortest and the longest time between polls of a check. Each poll writes a sample, so the time grows.
+const POLL_MILLIS: [Millis; 2] = [2_000, 30_000];
 
 /// Returns the measurements that are due now, and when the next one is due.
 ///
@@ -36,6 +43,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     if let Some(preflight) = Preflight::of(run, inputs) {
         preflight.add_due(state, &mut due);
     }
+    add_cancellations(run, inputs, &mut due);
     due
 }
 
@@ -58,12 +66,11 @@ fn add_gate_measurements(
         let mut ranges = BTreeMap::new();
         for series in active.series(state, inputs) {
             // An extending run and the rollback window can have the same series for a stage.
-            if !measured.insert(series.key.clone()) {
+            if !measured.insert(series.key.clone()) || awaits_cancellation(&series.key, Some(active.id), inputs) {
                 continue;
             }
-            let at = due_at(active, &series);
-            let next = if at <= now { next_measurement_at(active, now) } else { at };
-            due.next_at = due.next_at.into_iter().chain([next]).min();
+            let Some(at) = due_at(active, &series) else { continue };
+            due.wake_at(if at <= now { next_measurement_at(active, &series, now) } else { at });
             if at <= now {
                 let metric = series.metric;
                 let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
@@ -97,15 +104,27 @@ fn check_ranges(
     ranges.iter().find_map(|ranges| ranges.violation(timing)).map(|violation| format!("the query {violation}"))
 }
 
-/// Returns the time at which a series is next measured. There is always a measurement at the end of the pause.
-fn due_at(active: &ActiveGate<'_>, series: &Series<'_>) -> Millis {
-    next_measurement_at(active, series.sample.map_or(series.first_at, |sample| sample.at))
+/// Returns the time at which a series is next measured, or `None` if its check has finished.
+fn due_at(active: &ActiveGate<'_>, series: &Series<'_>) -> Option<Millis> {
+    let Series { metric, sample, since, first_at, .. } = *series;
+    let next = match sample {
+        Some(sample) if sample.check_phase() == Some(CheckPhase::Finished) => return None,
+        Some(sample) if metric.rule.runs_once() => return Some(next_measurement_at(active, series, sample.at)),
+        Some(sample) => next_measurement_at(active, series, sample.at),
+        None if metric.rule.runs_once() => first_at,
+        None => next_measurement_at(active, series, first_at),
+    };
+    // The end of the pause does not shorten the warm-up time.
+    Some(next.max(since + i64::from(metric.first_measurement_seconds(0)) * 1000))
 }
 
-/// Returns the time of the next measurement. `previous_at` is the time of the previous measurement, or the start of the
-/// schedule.
-fn next_measurement_at(active: &ActiveGate<'_>, previous_at: Millis) -> Millis {
-    let next = previous_at + i64::from(active.gate.schedule.interval_seconds.max(1)) * 1000;
+/// Returns the time of the next measurement or poll. `previous_at` is the time of the previous one, or the start of the
+/// schedule. There is always one at the end of the pause.
+fn next_measurement_at(active: &ActiveGate<'_>, series: &Series<'_>, previous_at: Millis) -> Millis {
+    let [min_poll, max_poll] = POLL_MILLIS;
+    let poll = series.sample.map_or(0, |sample| i64::from(sample.unknown) * 1000).clamp(min_poll, max_poll);
+    let next =
+        previous_at + if series.metric.rule.runs_once() { poll } else { series.metric.schedule.interval_millis() };
     active.ends_at.filter(|ends_at| previous_at < *ends_at).map_or(next, |ends_at| ends_at.min(next))
 }
 
@@ -115,69 +134,50 @@ fn build_request(
     (state, inputs): (&RolloutState, &Inputs),
     now: Millis,
 ) -> MeasurementRequest {
-    let Series { metric, key, since, first_at: _, sample: _, run: _ } = series;
+    let Series { metric, key, since, first_at: _, sample, run } = series;
     let seconds_since = |since: Millis| now.saturating_sub(since).max(0) / 1000;
-    let render = |template: &Template, member: Option<&str>, window: i64| {
-        let query = active.run.render_query(active.gate, template, (inputs, member), window);
-        query.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
+    let window_since = |since: Millis| seconds_since(since + metric.schedule.initial_delay_millis());
+    let render = |member: Option<&str>, window_seconds: i64| {
+        let queries = run.render_metric(
+            metric,
+            QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) },
+            inputs,
+        );
+        queries.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
     };
-    let member = key.member.as_deref();
-    let window = round_window(seconds_since(since)).min(max_window_seconds(active));
-    let compared = match &metric.rule {
-        Rule::Drop { .. } => compared_members(active, &active.measurable_members(state, inputs), state, inputs),
-        _ => Vec::new(),
+    let (member, mut compared) = (key.member.as_deref(), Vec::new());
+    let started = sample.and_then(|sample| sample.check.as_ref()).filter(|check| check.phase != CheckPhase::Starting);
+    let queries = if let Some(started) = started {
+        let poll = Check { operation: CheckOperation::Poll, ..started.handle.clone() };
+        Ok(vec![Query::of_check(metric.target(member.unwrap_or_default()), poll)])
+    } else if metric.rule.is_comparison() {
+        compared = compared_members(active, &active.measurable_members(state, inputs), state, inputs);
+        // Cumulative counts must use the same start time in every measurement, so the window is not rounded.
+        let of_member = |member: &GroupMember| render(Some(&member.name), window_since(member.since));
+        compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())
+    } else {
+        render(member, round_window(window_since(since)).min(max_window_seconds(active, metric)))
     };
-    let queries = match &metric.rule {
-        Rule::SuccessRate { good, total, .. } => vec![render(good, member, window), render(total, member, window)],
-        Rule::Values { query, .. } => vec![render(query, member, window)],
-        Rule::Drop { good, total, .. } => {
-            // Cumulative counts must use the same start time in every measurement, so the window is not rounded.
-            let good_and_total_queries = |compared_member: &GroupMember| {
-                [good, total]
-                    .map(|query| render(query, Some(&compared_member.name), seconds_since(compared_member.since)))
-            };
-            compared.iter().flat_map(good_and_total_queries).collect()
-        }
-    };
-    let queries: Result<Vec<_>, String> = queries.into_iter().collect();
-    let target = match &key.member {
-        Some(member) if !active.gate.from.is_hub() => QueryTarget::Member(member.clone()),
-        _ => QueryTarget::Source(active.gate.source.clone()),
-    };
-    let interval = i64::from(active.gate.schedule.interval_seconds) * 1000;
-    let (gate, window_seconds) = (active.id, seconds_since(since));
     let counting_background = background.filter(|background| !active.background && background.measures(metric));
-    let background_series = counting_background.map(|background| (background.key(metric, member), background.id));
-    let metric = metric.clone();
     MeasurementRequest {
-        key,
-        gate,
-        stage: active.run.stage_name().to_owned(),
-        step_number: active.run.step_number(),
-        background_series,
-        revision: active.run.revision.clone(),
-        target,
+        background_series: counting_background.map(|background| (background.key(metric, member), background.id)),
         unresolved: queries.as_ref().err().cloned(),
-        preflight: None,
         queries: queries.unwrap_or_default(),
-        at: now,
-        window_seconds,
-        range_violation: None,
-        metric,
+        window_seconds: seconds_since(since),
         compared,
-        interval,
+        ..MeasurementRequest::new(run, key, active.id, RequestPurpose::Measure(Box::new(metric.clone())), now)
     }
 }
 
 /// Returns the limit of `{{window}}`. In a rollback window, hours of good data would hide a new failure, so a query
 /// reads no more than it did in the stage's gates (rule 58).
-fn max_window_seconds(active: &ActiveGate<'_>) -> i64 {
+fn max_window_seconds(active: &ActiveGate<'_>, metric: &Metric) -> i64 {
     let run = active.run;
     if !run.is_finished() {
         return i64::MAX;
     }
     let pause = run.pipeline.stage(run.stage_at(active.stage).measured_as()).map_or(0, Stage::longest_pause);
-    let schedule = active.gate.schedule;
+    let schedule = metric.schedule;
     pause.max(schedule.max_pause_seconds).max(schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
 }
 

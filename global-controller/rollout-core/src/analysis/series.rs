@@ -48,7 +48,7 @@ impl<'a> ActiveGate<'a> {
                     .then(|| series(metric, None, self.id.started_at))
                     .into_iter()
                     .collect()
-            } else if self.gate.is_per_member(metric) {
+            } else if metric.is_per_member() {
                 updated.iter().map(|(name, since)| series(metric, Some(name), *since)).collect()
             } else {
                 vec![series(metric, None, last_healthy_at)]

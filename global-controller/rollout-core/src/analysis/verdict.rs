@@ -8,6 +8,7 @@ use super::ActiveGate;
 use super::received_alerts::alert_failure;
 use super::series::{Series, format_no_requests};
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
+use crate::gate::sample::CheckPhase;
 use crate::{Comparison, Inputs, Millis, QueryEvidence, RolloutState, Rule, Run, Sample};
 
 /// The number of intervals after which a sample is too old to pass a gate.
@@ -29,6 +30,8 @@ pub(crate) struct GateEvaluation {
     pub failed_members: BTreeSet<String>,
     /// Whether the timer has expired, so that only the gate is blocking the run.
     pub is_expired: bool,
+    /// Whether the gate cannot pass until a user retries, because a check has ended without evidence.
+    pub needs_retry: bool,
     /// The time until which insufficient evidence is not reported as a hold.
     pub grace_ends_at: Millis,
     /// The queries and evaluation time of the deciding series, if that series did not pass.
@@ -56,9 +59,9 @@ impl GateEvaluation {
         run.background_gates().iter().find_map(|gate| {
             let active = ActiveGate::in_background(run, gate);
             let all_series = active.series(state, inputs);
-            let mut failed = all_series.iter().filter(|series| series.exceeds_failure_limit(&active)).peekable();
+            let mut failed = all_series.iter().filter(|series| series.exceeds_failure_limit()).peekable();
             let first = failed.peek()?;
-            let (text, evidence) = (first.describe_failure(&active), first.query_evidence());
+            let (text, evidence) = (first.describe_failure(), first.query_evidence());
             Some(Self::failed(text, failed.filter_map(|series| series.key.member.clone()).collect(), evidence))
         })
     }
@@ -85,6 +88,7 @@ impl GateEvaluation {
             is_fleet_wide,
             failed_members,
             is_expired,
+            needs_retry: all_series.iter().any(Series::needs_retry),
             grace_ends_at: active.grace_ends_at(),
             evidence,
         }
@@ -93,7 +97,16 @@ impl GateEvaluation {
     /// Creates a failed evaluation, which does not depend on the timer.
     pub(crate) fn failed(text: String, failed_members: BTreeSet<String>, evidence: QueryEvidence) -> Self {
         let verdict = Some(Verdict::Fail);
-        Self { verdict, text, is_fleet_wide: false, failed_members, is_expired: false, grace_ends_at: 0, evidence }
+        Self {
+            verdict,
+            text,
+            is_fleet_wide: false,
+            failed_members,
+            is_expired: false,
+            needs_retry: false,
+            grace_ends_at: 0,
+            evidence,
+        }
     }
 
     /// Returns whether a fleet-wide degradation has ended, so that the pause can produce evidence again.
@@ -139,8 +152,8 @@ impl SeriesVerdict {
     }
 }
 
-/// Evaluates all series. Before the timer expires, the only possible verdicts are a failure and a fleet-wide
-/// degradation.
+/// Evaluates all series. Before the timer expires, the only possible verdicts are a failure, a fleet-wide
+/// degradation, and a check that has ended without evidence.
 fn evaluate_series(
     active: &ActiveGate<'_>,
     all_series: &[Series<'_>],
@@ -155,9 +168,9 @@ fn evaluate_series(
     }
     let attribution_doubt =
         |series: &Series<'_>| control.as_ref().and_then(|control| control.attribution_doubt(series, is_expired));
-    let failed_series = || all_series.iter().filter(|series| series.exceeds_failure_limit(active));
+    let failed_series = || all_series.iter().filter(|series| series.exceeds_failure_limit());
     if let Some(series) = failed_series().find(|series| attribution_doubt(series).is_none()) {
-        return SeriesVerdict::of(series, Some(Verdict::Fail), series.describe_failure(active));
+        return SeriesVerdict::of(series, Some(Verdict::Fail), series.describe_failure());
     }
     if let Some((series, attribution_doubt)) =
         failed_series().find_map(|series| Some((series, attribution_doubt(series)?)))
@@ -183,6 +196,9 @@ fn evaluate_without_failures(
         let text = format!("missing data counts as a failure (onNoData is Rollback): {}", series.describe());
         return SeriesVerdict::of(series, Some(Verdict::Fail), text);
     }
+    if let Some(series) = all_series.iter().find(|series| series.needs_retry()) {
+        return SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe());
+    }
     for verdict in [Verdict::Fail, Verdict::Inconclusive, Verdict::NoData] {
         if let Some(series) = all_series.iter().find(|series| series.verdict() == Some(verdict)) {
             // A failed measurement within the failure limit does not fail the gate.
@@ -194,12 +210,12 @@ fn evaluate_without_failures(
             );
         }
     }
-    let required = active.gate.required_measurements(active.run.pause_seconds());
+    let required = |series: &Series<'_>| series.metric.required_measurements(active.run.pause_seconds());
     let incomplete_series = all_series.iter().find(|series| {
-        !series.is_final(active) || series.is_stale(active, now) || series.conclusive_count() < required
+        !series.is_final(active) || series.is_stale(now) || series.conclusive_count() < required(series)
     });
     match incomplete_series {
-        Some(series) => SeriesVerdict::of(series, None, series.describe_progress(required)),
+        Some(series) => SeriesVerdict::of(series, None, series.describe_progress(required(series))),
         None => SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), describe_pass(active, all_series)),
     }
 }
@@ -288,8 +304,7 @@ fn evaluate_alerts_only(
 
 /// Returns the members whose own series failed, or had no data when that counts as a failure.
 fn failed_members(active: &ActiveGate<'_>, all_series: &[Series<'_>], is_expired: bool) -> BTreeSet<String> {
-    let fails =
-        |series: &&Series<'_>| series.exceeds_failure_limit(active) || series.fails_without_data(active, is_expired);
+    let fails = |series: &&Series<'_>| series.exceeds_failure_limit() || series.fails_without_data(active, is_expired);
     all_series.iter().filter(fails).filter_map(|series| series.key.member.clone()).collect()
 }
 
@@ -307,20 +322,29 @@ fn describe_pass(active: &ActiveGate<'_>, all_series: &[Series<'_>]) -> String {
 
 impl Series<'_> {
     /// Returns whether the series has exceeded its failure limit.
-    pub(crate) fn exceeds_failure_limit(&self, active: &ActiveGate<'_>) -> bool {
-        self.failure_count() > active.gate.schedule.failure_limit
+    pub(crate) fn exceeds_failure_limit(&self) -> bool {
+        self.failure_count() > self.metric.schedule.failure_limit
     }
 
     /// Returns whether the series ended without data and that counts as a failure. A control group without traffic is
     /// not attributed to the revision.
     fn fails_without_data(&self, active: &ActiveGate<'_>, is_expired: bool) -> bool {
         let has_comparison = ComparisonLimits::of(&self.metric.rule).is_some();
-        let fails_on_no_data = active.gate.schedule.on_no_data == OnNoData::Rollback && !has_comparison;
+        let fails_on_no_data = self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison;
         fails_on_no_data && is_expired && self.is_final(active) && self.verdict() == Some(Verdict::NoData)
     }
 
     pub(super) fn verdict(&self) -> Option<Verdict> {
-        self.sample.map(|sample| sample.verdict)
+        self.sample.filter(|_| !self.is_running()).map(|sample| sample.verdict)
+    }
+
+    fn is_running(&self) -> bool {
+        self.sample.and_then(Sample::check_phase) == Some(CheckPhase::Running)
+    }
+
+    /// Returns whether a check has ended without a pass or a failure. It does not run again in this gate.
+    pub(crate) fn needs_retry(&self) -> bool {
+        self.sample.and_then(Sample::check_phase) == Some(CheckPhase::Finished) && self.conclusive_count() == 0
     }
 
     fn failure_count(&self) -> u32 {
@@ -331,15 +355,18 @@ impl Series<'_> {
         self.sample.map_or(0, Sample::conclusive_count)
     }
 
-    /// Returns whether the latest measurement was taken at or after the end of the pause.
+    /// Returns whether the latest measurement was taken at or after the end of the pause, or is that of a check that
+    /// runs once.
     fn is_final(&self, active: &ActiveGate<'_>) -> bool {
-        self.sample.is_some_and(|sample| active.ends_at.is_some_and(|ends_at| sample.at >= ends_at))
+        self.sample.is_some_and(|sample| {
+            self.metric.rule.runs_once() || active.ends_at.is_some_and(|ends_at| sample.at >= ends_at)
+        })
     }
 
     /// Returns whether the latest measurement is too old to reflect the current state.
-    fn is_stale(&self, active: &ActiveGate<'_>, now: Millis) -> bool {
-        let interval = i64::from(active.gate.schedule.interval_seconds) * 1000;
-        self.sample.is_none_or(|sample| sample.at + STALE_INTERVALS * interval < now)
+    fn is_stale(&self, now: Millis) -> bool {
+        let max_age = STALE_INTERVALS * self.metric.schedule.interval_millis();
+        !self.metric.rule.runs_once() && self.sample.is_none_or(|sample| sample.at + max_age < now)
     }
 
     /// Returns the queries and evaluation time of the latest measurement.
@@ -365,6 +392,7 @@ impl Series<'_> {
             );
         }
         let outcome = match sample.verdict {
+            _ if self.is_running() => "is running",
             Verdict::Pass => "passed",
             Verdict::Fail => "failed",
             Verdict::Inconclusive => "is inconclusive",
@@ -375,9 +403,9 @@ impl Series<'_> {
 
     /// Formats a series that exceeded its failure limit: "metric success-rate failed on cluster staging (96.96%,
     /// minimum 99.5%, 998 requests)".
-    pub(crate) fn describe_failure(&self, active: &ActiveGate<'_>) -> String {
+    pub(crate) fn describe_failure(&self) -> String {
         let Some(sample) = self.sample else { return self.describe() };
-        let limit = active.gate.schedule.failure_limit;
+        let limit = self.metric.schedule.failure_limit;
         let prefix = if sample.verdict == Verdict::Fail { "" } else { "latest measurement: " };
         let counts = if limit > 0 {
             format!("; {} failed measurements, {limit} allowed", self.failure_count())
@@ -388,6 +416,9 @@ impl Series<'_> {
     }
 
     fn describe_progress(&self, required: u32) -> String {
+        if self.metric.rule.runs_once() {
+            return self.describe();
+        }
         format!("{}; {} of {required} measurements taken", self.describe(), self.conclusive_count().min(required))
     }
 }

@@ -60,3 +60,8 @@ pub(super) fn restart_gate(draft: &mut Draft<'_>, reason: &'static str, message:
 pub(super) fn has_failed(draft: &Draft<'_>) -> bool {
     GateEvaluation::of(&draft.state, draft.inputs).is_some_and(|evaluation| evaluation.failure().is_some())
 }
+
+/// Returns whether a retry restarts the gate: it has failed, or one of its checks has ended without evidence.
+pub(super) fn can_be_retried(draft: &Draft<'_>) -> bool {
+    GateEvaluation::of(&draft.state, draft.inputs).is_some_and(|gate| gate.needs_retry || gate.failure().is_some())
+}

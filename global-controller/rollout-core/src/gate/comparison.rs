@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Confidence, Percentage, Verdict};
+use crds::{Confidence, Percentage, QueryResult, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::measure::{Measurement, PrometheusResult, clamp_good, format_rate, single_value, total_value};
+use super::measure::{Measurement, clamp_good, format_rate, single_value, total_value};
 use super::sequential::{DropTest, Requests};
 use super::{Rule, wilson};
 use crate::Millis;
@@ -92,7 +92,7 @@ impl ComparisonLimits {
             Rule::Drop { minimum, min_requests, max_drop, .. } => {
                 Some(Self { minimum: *minimum, min_requests: *min_requests, max_drop: *max_drop })
             }
-            Rule::SuccessRate { .. } | Rule::Values { .. } => None,
+            Rule::SuccessRate { .. } | Rule::Values { .. } | Rule::Check { .. } => None,
         }
     }
 }
@@ -119,7 +119,7 @@ impl Comparison {
     /// and `interval` is the time between measurements.
     pub(crate) fn add_results(
         &mut self,
-        (compared, results): (&[GroupMember], &[PrometheusResult]),
+        (compared, results): (&[GroupMember], &[QueryResult]),
         limits: ComparisonLimits,
         (at, interval): (Millis, Millis),
     ) -> Measurement {
@@ -324,7 +324,7 @@ impl Requests {
 }
 
 /// Returns a member's requests from its `good` and `total` results. A member without any series had no requests.
-fn parse_request_counts(results: &[PrometheusResult]) -> Result<Requests, Measurement> {
+fn parse_request_counts(results: &[QueryResult]) -> Result<Requests, Measurement> {
     let [good, total] = results else {
         return Err(Measurement::inconclusive("the number of results does not match the number of queries"));
     };

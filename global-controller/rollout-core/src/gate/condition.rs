@@ -80,12 +80,6 @@ impl std::str::FromStr for Condition {
 }
 
 impl Condition {
-    /// Returns a condition that every count meets, including zero.
-    pub(crate) fn any_count() -> Self {
-        let comparison = Comparison { subject: Subject::Value, operator: Operator::AtLeast, number: "0".to_owned() };
-        Self { text: "value >= 0".to_owned(), comparisons: vec![comparison] }
-    }
-
     /// Returns whether only an empty result could meet the condition. An empty result never counts as evidence.
     pub(crate) fn requires_empty_result(&self) -> bool {
         let mut counts = self.comparisons.iter().filter(|comparison| comparison.subject == Subject::Count);

@@ -1,26 +1,17 @@
-//! Converts Prometheus query results into a verdict.
+//! Converts the results of providers into a verdict.
 
-use crds::{Confidence, Percentage, Verdict};
+use crds::{Confidence, Percentage, QueryResult, Verdict};
 
 use super::condition::Condition;
-use super::{Metric, Rule, wilson};
+use super::{Rule, wilson};
 
 /// The maximum factor by which extrapolation can make the `good` count exceed the `total` count.
 const MAX_EXTRAPOLATION_FACTOR: f64 = 1.1;
 
 /// The maximum length of a measurement's detail text, in characters.
 const MAX_DETAIL_CHARS: usize = 200;
-
-/// The result of one Prometheus query.
-#[derive(Clone, Debug, PartialEq)]
-pub enum PrometheusResult {
-    /// The values of the returned series. May be empty.
-    Values(Vec<f64>),
-    /// The query produced no usable result, for this human-readable reason.
-    Failed(String),
-    /// Like `Failed`, but the cause is an outage of the source, not the query or the configuration.
-    Unavailable(String),
-}
+/// The same limit for a check, whose evidence can include the command that shows the logs.
+const MAX_CHECK_DETAIL_CHARS: usize = 400;
 
 /// The result of one measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,29 +30,38 @@ impl Measurement {
         Self { verdict, detail: crds::shorten_message(detail, MAX_DETAIL_CHARS), total_is_empty: false }
     }
 
+    /// Like [`Self::new`], with the longer text of a check.
+    pub(crate) fn of_check(verdict: Verdict, detail: &str) -> Self {
+        Self { verdict, detail: crds::shorten_message(detail, MAX_CHECK_DETAIL_CHARS), total_is_empty: false }
+    }
+
     /// Creates a measurement for which no query was sent or no result was usable.
     pub fn inconclusive(reason: &str) -> Self {
         Self::new(Verdict::Inconclusive, reason)
     }
 }
 
-impl Metric {
-    /// Evaluates the results of the metric's queries: one result for `Values`, or `good` and `total` for a success
-    /// rate.
-    pub fn measure(&self, results: &[PrometheusResult]) -> Measurement {
-        match (&self.rule, results) {
-            (Rule::SuccessRate { minimum, min_requests, confidence, .. }, [good, total]) => {
+impl Rule {
+    /// Evaluates the results of the rule's queries: `good` and `total` for a success rate, and otherwise one result.
+    pub fn measure(&self, results: &[QueryResult]) -> Measurement {
+        match (self, results) {
+            (Self::SuccessRate { minimum, min_requests, confidence, .. }, [good, total]) => {
                 measure_success_rate(good, total, *minimum, *min_requests, *confidence)
             }
-            (Rule::Values { condition, .. }, [result]) => measure_values(result, condition),
+            (Self::Values { condition, .. }, [result]) => measure_values(result, condition),
+            (Self::Check { .. }, [QueryResult::Finished(verdict, detail)]) => Measurement::of_check(*verdict, detail),
+            (
+                Self::Check { .. },
+                [QueryResult::Running(text) | QueryResult::Failed(text) | QueryResult::Unavailable(text)],
+            ) => Measurement::of_check(Verdict::Inconclusive, text),
             _ => Measurement::inconclusive("the number of results does not match the number of queries"),
         }
     }
 }
 
 fn measure_success_rate(
-    good: &PrometheusResult,
-    total: &PrometheusResult,
+    good: &QueryResult,
+    total: &QueryResult,
     minimum: Percentage,
     min_requests: u32,
     confidence: Option<Confidence>,
@@ -105,12 +105,10 @@ pub(crate) fn clamp_good(good: f64, total: f64) -> Result<f64, Measurement> {
     Err(Measurement::inconclusive(&reason))
 }
 
-fn measure_values(result: &PrometheusResult, condition: &Condition) -> Measurement {
-    let values = match result {
-        PrometheusResult::Failed(reason) | PrometheusResult::Unavailable(reason) => {
-            return Measurement::inconclusive(reason);
-        }
-        PrometheusResult::Values(values) => values,
+fn measure_values(result: &QueryResult, condition: &Condition) -> Measurement {
+    let values = match result.values() {
+        Ok(values) => values,
+        Err(reason) => return Measurement::inconclusive(reason),
     };
     // NaN is an idle series, which is evidence neither for nor against the revision.
     let (idle, numbers): (Vec<f64>, Vec<f64>) = values.iter().partition(|value| value.is_nan());
@@ -136,23 +134,17 @@ fn measure_values(result: &PrometheusResult, condition: &Condition) -> Measureme
 }
 
 /// Returns the single value of a `total` query.
-pub(super) fn total_value(result: &PrometheusResult) -> Result<f64, Measurement> {
-    let total_is_empty = matches!(result, PrometheusResult::Values(values) if values.is_empty());
+pub(super) fn total_value(result: &QueryResult) -> Result<f64, Measurement> {
+    let total_is_empty = matches!(result, QueryResult::Values(values) if values.is_empty());
     single_value(result, "total").map_err(|measured| Measurement { total_is_empty, ..measured })
 }
 
 /// Returns the single value of a result.
-pub(crate) fn single_value(result: &PrometheusResult, query_name: &str) -> Result<f64, Measurement> {
-    match result {
-        PrometheusResult::Failed(reason) | PrometheusResult::Unavailable(reason) => {
-            Err(Measurement::inconclusive(&format!("{query_name}: {reason}")))
-        }
-        PrometheusResult::Values(values) => {
-            check_values(values, true)
-                .map_err(|measured| Measurement { detail: format!("{query_name}: {}", measured.detail), ..measured })?;
-            Ok(values.first().copied().unwrap_or(f64::NAN))
-        }
-    }
+pub(crate) fn single_value(result: &QueryResult, query_name: &str) -> Result<f64, Measurement> {
+    let values = result.values().map_err(|reason| Measurement::inconclusive(&format!("{query_name}: {reason}")))?;
+    check_values(values, true)
+        .map_err(|measured| Measurement { detail: format!("{query_name}: {}", measured.detail), ..measured })?;
+    Ok(values.first().copied().unwrap_or(f64::NAN))
 }
 
 /// Checks that the values can serve as evidence. NaN results from dividing zero by zero, so it means no data.

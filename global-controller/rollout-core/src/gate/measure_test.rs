@@ -3,28 +3,26 @@ use crds::{Confidence, Verdict};
 use super::*;
 use crate::Template;
 
-fn rate(confidence: Option<Confidence>) -> Metric {
+fn rate(confidence: Option<Confidence>) -> Rule {
     let query: Template = "n".parse().unwrap();
-    let rule = Rule::SuccessRate {
+    Rule::SuccessRate {
         good: query.clone(),
         total: query,
         minimum: "99.5%".parse().unwrap(),
         min_requests: 100,
         confidence,
-    };
-    Metric { name: "success-rate".to_owned(), rule }
+    }
 }
 
-fn metric(condition: &str) -> Metric {
-    let rule = Rule::Values { query: "n".parse().unwrap(), condition: condition.parse().unwrap() };
-    Metric { name: "latency".to_owned(), rule }
+fn metric(condition: &str) -> Rule {
+    Rule::Values { query: "n".parse().unwrap(), condition: condition.parse().unwrap() }
 }
 
-fn single(value: f64) -> PrometheusResult {
-    PrometheusResult::Values(vec![value])
+fn single(value: f64) -> QueryResult {
+    QueryResult::Values(vec![value])
 }
 
-fn describe(metric: &Metric, results: &[PrometheusResult]) -> String {
+fn describe(metric: &Rule, results: &[QueryResult]) -> String {
     let Measurement { verdict, detail, .. } = metric.measure(results);
     format!("{}: {detail}", verdict.as_str())
 }
@@ -39,20 +37,16 @@ fn rule_26_success_rate_requires_enough_requests() {
         (single(0.0), single(100.0), "Fail: 0%, minimum 99.5%, 100 requests"),
         (single(0.0), single(99.9), "NoData: 99 requests, minRequests is 100"),
         (single(0.0), single(0.0), "NoData: 0 requests, minRequests is 100"),
-        (PrometheusResult::Values(vec![]), single(200.0), "NoData: good: no series"),
-        (single(200.0), PrometheusResult::Values(vec![]), "NoData: total: no series"),
+        (QueryResult::Values(vec![]), single(200.0), "NoData: good: no series"),
+        (single(200.0), QueryResult::Values(vec![]), "NoData: total: no series"),
         (single(f64::NAN), single(200.0), "NoData: good: not a number (NaN)"),
         (single(1.0), single(f64::INFINITY), "Inconclusive: total: infinite value"),
         (
             single(1.0),
-            PrometheusResult::Values(vec![1.0, 2.0]),
+            QueryResult::Values(vec![1.0, 2.0]),
             "Inconclusive: total: 2 series, expected 1; aggregate the query",
         ),
-        (
-            PrometheusResult::Failed("timeout after 10s".to_owned()),
-            single(200.0),
-            "Inconclusive: good: timeout after 10s",
-        ),
+        (QueryResult::Failed("timeout after 10s".to_owned()), single(200.0), "Inconclusive: good: timeout after 10s"),
     ];
     for (good, total, expected) in cases {
         assert_eq!(describe(&rate(None), &[good, total]), expected);
@@ -63,7 +57,7 @@ fn rule_26_success_rate_requires_enough_requests() {
 fn formatted_rate_never_crosses_the_minimum() {
     let describe = |good: f64, total: f64, minimum: &str| {
         let mut metric = rate(None);
-        if let Rule::SuccessRate { minimum: threshold, .. } = &mut metric.rule {
+        if let Rule::SuccessRate { minimum: threshold, .. } = &mut metric {
             *threshold = minimum.parse().unwrap();
         }
         describe(&metric, &[single(good), single(total)])
@@ -98,9 +92,9 @@ fn rule_27_only_finite_values_pass_or_fail() {
         (single(1e-9), "Pass: 1e-9, expected value < 0.25"),
         (single(f64::NAN), "NoData: not a number (NaN)"),
         (single(f64::NEG_INFINITY), "Inconclusive: infinite value"),
-        (PrometheusResult::Values(vec![]), "NoData: no series"),
-        (PrometheusResult::Values(vec![0.1, 0.1]), "Inconclusive: 2 series, expected 1; aggregate the query"),
-        (PrometheusResult::Failed("HTTP 503".to_owned()), "Inconclusive: HTTP 503"),
+        (QueryResult::Values(vec![]), "NoData: no series"),
+        (QueryResult::Values(vec![0.1, 0.1]), "Inconclusive: 2 series, expected 1; aggregate the query"),
+        (QueryResult::Failed("HTTP 503".to_owned()), "Inconclusive: HTTP 503"),
     ];
     for (result, expected) in cases {
         assert_eq!(describe(&value, &[result]), expected);
@@ -110,16 +104,13 @@ fn rule_27_only_finite_values_pass_or_fail() {
 #[test]
 fn aggregate_conditions_use_all_series() {
     let metric = metric("max < 3 && count >= 2");
+    assert_eq!(describe(&metric, &[QueryResult::Values(vec![1.0, 2.0])]), "Pass: 1, 2, expected max < 3 && count >= 2");
     assert_eq!(
-        describe(&metric, &[PrometheusResult::Values(vec![1.0, 2.0])]),
-        "Pass: 1, 2, expected max < 3 && count >= 2"
-    );
-    assert_eq!(
-        describe(&metric, &[PrometheusResult::Values(vec![1.0, 2.0, 2.5, 3.0])]),
+        describe(&metric, &[QueryResult::Values(vec![1.0, 2.0, 2.5, 3.0])]),
         "Fail: 3, 1, 2 and 1 more, expected max < 3 && count >= 2"
     );
     assert_eq!(
-        describe(&metric, &[PrometheusResult::Values(vec![f64::NAN, 4.0])]),
+        describe(&metric, &[QueryResult::Values(vec![f64::NAN, 4.0])]),
         "Fail: 4 and 1 idle (NaN), expected max < 3 && count >= 2"
     );
 }
@@ -129,9 +120,8 @@ fn rule_27_failing_series_outweighs_nan_and_infinity() {
     use Verdict::{Fail, Inconclusive, NoData, Pass};
     const NAN: f64 = f64::NAN;
     const INF: f64 = f64::INFINITY;
-    let verdict = |condition: &str, values: &[f64]| {
-        metric(condition).measure(&[PrometheusResult::Values(values.to_vec())]).verdict
-    };
+    let verdict =
+        |condition: &str, values: &[f64]| metric(condition).measure(&[QueryResult::Values(values.to_vec())]).verdict;
     for subject in ["value", "min", "max", "sum", "avg"] {
         for condition in ["< 1", "<= 0.5", "== 0.5", "!= 5"].map(|comparison| format!("{subject} {comparison}")) {
             let verdicts = [[NAN, 5.0], [0.5, NAN], [NAN, NAN], [NAN, INF]].map(|values| verdict(&condition, &values));
@@ -155,7 +145,7 @@ fn rule_27_failing_series_outweighs_nan_and_infinity() {
 
 #[test]
 fn untrusted_error_text_is_truncated() {
-    let detail = metric("value < 1").measure(&[PrometheusResult::Failed("x".repeat(10_000))]).detail;
+    let detail = metric("value < 1").measure(&[QueryResult::Failed("x".repeat(10_000))]).detail;
     assert!(detail.chars().count() <= 200, "{detail}");
 }
 
@@ -163,9 +153,9 @@ fn untrusted_error_text_is_truncated() {
 fn rule_27_good_count_outside_total_is_inconclusive() {
     let metric = rate(None);
     for (good, verdict) in [(1000.0, Verdict::Pass), (1050.0, Verdict::Pass), (6000.0, Verdict::Inconclusive)] {
-        let measured = metric.measure(&[PrometheusResult::Values(vec![good]), PrometheusResult::Values(vec![1000.0])]);
+        let measured = metric.measure(&[QueryResult::Values(vec![good]), QueryResult::Values(vec![1000.0])]);
         assert_eq!(measured.verdict, verdict, "{good}: {}", measured.detail);
     }
-    let measured = metric.measure(&[PrometheusResult::Values(vec![-5.0]), PrometheusResult::Values(vec![1000.0])]);
+    let measured = metric.measure(&[QueryResult::Values(vec![-5.0]), QueryResult::Values(vec![1000.0])]);
     assert!(measured.detail.contains("must count the same requests"), "{}", measured.detail);
 }

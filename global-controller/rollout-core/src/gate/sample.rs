@@ -1,6 +1,6 @@
 //! The persisted measurements of one series: the latest measurement, and the counts of each verdict in its gate.
 
-use crds::{Revision, Verdict};
+use crds::{Check, QueryResult, Revision, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::comparison::Comparison;
@@ -120,6 +120,40 @@ pub struct Sample {
     /// The hash of the source and the queries that a preflight checked. Empty for other samples.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub preflight_hash: String,
+    /// The check that runs once in this gate, until its provider has released it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<Box<CheckProgress>>,
+}
+
+/// The state of a check that outlives the call that starts it (rule 67).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckProgress {
+    /// The latest call, with only the settings that polling and canceling need.
+    pub(crate) handle: Check,
+    pub(crate) phase: CheckPhase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum CheckPhase {
+    /// The provider has not confirmed the start, so the start is repeated.
+    Starting,
+    Running,
+    /// The check has started, but the latest poll reported a problem.
+    Stalled,
+    /// The verdict is final for this gate.
+    Finished,
+}
+
+impl CheckPhase {
+    /// Returns the phase after a call. A check that has started never returns to `Starting`.
+    pub(crate) fn after(operation: crds::CheckOperation, result: Option<&QueryResult>) -> Self {
+        match result {
+            Some(QueryResult::Finished(..)) => Self::Finished,
+            Some(QueryResult::Running(_)) => Self::Running,
+            _ if operation == crds::CheckOperation::Start => Self::Starting,
+            _ => Self::Stalled,
+        }
+    }
 }
 
 /// The queries behind a gate's verdict, and their evaluation time.
@@ -158,7 +192,12 @@ impl Sample {
             comparison: before.and_then(|before| before.comparison.clone()),
             queries: if verdict == Verdict::Pass { Vec::new() } else { stored.collect() },
             preflight_hash: String::new(),
+            check: before.and_then(|before| before.check.clone()),
         }
+    }
+
+    pub(crate) fn check_phase(&self) -> Option<CheckPhase> {
+        self.check.as_ref().map(|check| check.phase)
     }
 
     /// Returns the sample if it belongs to this gate and revision.

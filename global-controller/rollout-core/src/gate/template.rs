@@ -3,20 +3,47 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
+use crds::Check;
+
 use super::serde_text::as_text;
 
 /// Replaces the member's name or label in [`MemberPattern::marked`], so that queries that differ only by member have
 /// equal text. Users cannot write it in a template, because unknown placeholders are rejected.
 pub const MEMBER_MARK: &str = "{{member}}";
 
-/// A rendered query.
+/// Where a query runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QueryTarget {
+    /// The hub calls the configured source with this name, or the server at this address.
+    Source(String),
+    /// The agent of this member runs the query in its cluster.
+    Member(String),
+}
+
+impl Default for QueryTarget {
+    fn default() -> Self {
+        Self::Source(String::new())
+    }
+}
+
+/// One call to a provider: a rendered metric query, or a check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
-    /// The PromQL text.
+    /// Where the query runs.
+    pub target: QueryTarget,
+    /// The check, unless this is a metric query.
+    pub check: Option<Box<Check>>,
+    /// The text of a metric query, or the description of a check.
     pub text: String,
     /// The member that the query selects. `None` if no placeholder identifies a member, or if several different ones
     /// do.
     pub member_pattern: Option<MemberPattern>,
+}
+
+impl Query {
+    pub(crate) fn of_check(target: QueryTarget, check: Check) -> Self {
+        Self { target, text: check.spec.describe(), check: Some(Box::new(check)), member_pattern: None }
+    }
 }
 
 /// A per-member query, split into the text common to all members and the value that identifies this member. Queries
@@ -75,6 +102,8 @@ pub(crate) enum UnresolvedPlaceholder {
     Namespace,
     /// The payload has no single workload.
     Workload,
+    /// A check resolves to this namespace, in which the payload has no object.
+    ForeignNamespace(String),
 }
 
 /// The values to substitute for placeholders. An empty value is a missing one.
@@ -258,7 +287,7 @@ impl Template {
             marked: self.substitute(values, true),
             value: placeholder.value_in(values).map_or_else(String::new, str::to_owned),
         });
-        Ok(Query { text: self.substitute(values, false), member_pattern })
+        Ok(Query { text: self.substitute(values, false), member_pattern, ..Query::default() })
     }
 
     /// Returns the placeholder that identifies the member, if there is exactly one distinct such placeholder.

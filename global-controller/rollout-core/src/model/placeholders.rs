@@ -2,20 +2,31 @@
 
 use std::borrow::Cow;
 
-use crds::{CLUSTER_PLACEHOLDER, Content, ObjectRef, Payload};
+use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, ObjectRef, Payload, short_sha256};
 
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{Gate, Inputs, MemberRecord, Query, Run, RunPhase, Template, UpdateStatus};
+use crate::{Gate, GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, RunPhase, Template, UpdateStatus};
+
+/// What the queries of a metric are rendered for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QueryScope<'a> {
+    /// The name of the rollout.
+    pub rollout: &'a str,
+    /// The member, or `None` for all members.
+    pub member: Option<&'a str>,
+    pub window_seconds: i64,
+    /// The gate of the measurement, or `None` for a preflight.
+    pub gate: Option<GateId>,
+}
 
 impl Run {
-    /// Renders a query template for one member, or for all members.
-    pub(crate) fn render_query(
+    /// Renders the queries of a metric. For a preflight, queries have no fallbacks, and a check is a dry run.
+    pub(crate) fn render_metric(
         &self,
-        gate: &Gate,
-        template: &Template,
-        (inputs, member): (&Inputs, Option<&str>),
-        window_seconds: i64,
-    ) -> Result<Query, UnresolvedPlaceholder> {
+        metric: &Metric,
+        QueryScope { rollout, member, window_seconds, gate }: QueryScope<'_>,
+        inputs: &Inputs,
+    ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
         let (namespace, workload) = queried_workload(&self.payload);
         // If each member has its own object on the hub, the object's name contains a placeholder. For example,
         // `checkout-{{cluster}}` becomes `checkout-prod-us` in the query for member prod-us.
@@ -27,18 +38,47 @@ impl Run {
         // Only a template that does not select a member is rendered without one.
         let (cluster, revision) = (member.unwrap_or_default(), self.revision.as_str());
         let labels = inputs.labels_of(cluster);
-        let query =
-            template.render(PlaceholderValues { cluster, namespace, workload, revision, labels, window_seconds })?;
+        let values = PlaceholderValues { cluster, namespace, workload, revision, labels, window_seconds };
+        if let Rule::Check { check } = &metric.rule {
+            // The result of a preflight counts only while its queries stay the same, so it does not use the current time.
+            let spec = check.render(values, gate.map_or(window_seconds, |_| inputs.now / 1000))?;
+            if let Some(namespace) = spec.namespace().filter(|namespace| !self.may_use_namespace(namespace, inputs)) {
+                return Err(UnresolvedPlaceholder::ForeignNamespace(namespace.to_owned()));
+            }
+            let (operation, started_at) =
+                gate.map_or((CheckOperation::DryRun, 0), |gate| (CheckOperation::Start, gate.started_at));
+            let (run, step) = (self.number, gate.map_or(0, |gate| gate.step));
+            let id = short_sha256(&format!("{rollout}/{run}/{step}/{started_at}/{}", metric.name));
+            let check = Check { operation, rollout: rollout.to_owned(), run, metric: metric.name.clone(), id, spec };
+            return Ok(vec![Query::of_check(metric.target(cluster), check)]);
+        }
         // Batching is exact only in PromQL. MetricsQL, for example, treats a series without labels as a scalar.
-        let is_promql = inputs.gates.is_promql_source(gate.query_language, &gate.source);
-        let member_pattern = query.member_pattern.filter(|_| is_promql);
-        Ok(Query { member_pattern, ..query })
+        let is_promql = inputs
+            .gates
+            .is_promql_source(metric.source.query_language, metric.source.name.as_deref().unwrap_or_default());
+        let render = |template: &Template| {
+            let query =
+                if gate.is_some() { template.render(values) } else { template.without_fallbacks().render(values) }?;
+            let member_pattern = query.member_pattern.filter(|_| is_promql);
+            Ok(Query { target: metric.target(cluster), member_pattern, ..query })
+        };
+        metric.rule.templates().into_iter().map(render).collect()
+    }
+
+    /// Returns whether a check may use a namespace (rule 67). A run can follow the analysis of a spec that has another
+    /// payload, and the author of that spec was authorized only for the namespaces of that payload.
+    fn may_use_namespace(&self, namespace: &str, inputs: &Inputs) -> bool {
+        let followed = inputs.desired.rollout().filter(|rollout| rollout.pipeline == self.pipeline);
+        has_namespace(&self.payload, namespace)
+            && followed.is_none_or(|rollout| {
+                rollout.payload.as_ref().is_some_and(|payload| has_namespace(&payload.content, namespace))
+            })
     }
 
     /// Returns whether the current stage measures anything from the 0-based `step` on.
     pub(crate) fn measures_from(&self, step: usize, gate: &Gate) -> bool {
         let has_pause = self.strategy.steps.iter().skip(step).any(|step| step.pause_seconds > 0);
-        has_pause || self.strategy.soak_seconds > 0 || gate.schedule.background || self.expedited_by.is_some()
+        has_pause || self.strategy.soak_seconds > 0 || gate.background || self.expedited_by.is_some()
     }
 
     /// Returns the next step for a user if a placeholder has no value for a member that waits for the revision.
@@ -58,11 +98,14 @@ impl Run {
             _ => return None,
         };
         let has_pause = self.pipeline.stage(&self.stage_at(index).name).is_some_and(|stage| stage.longest_pause() > 0);
-        gate.metrics.iter().filter(|_| has_pause || gate.schedule.background).find_map(|metric| {
-            let scope = (metric.rule.is_comparison() || gate.is_per_member(metric)).then_some(member);
-            let mut templates = metric.rule.templates().into_iter();
-            let unresolved =
-                templates.find_map(|template| self.render_query(&gate, template, (inputs, scope), 1).err())?;
+        gate.metrics.iter().filter(|_| has_pause || gate.background).find_map(|metric| {
+            let scope = QueryScope {
+                rollout: "",
+                member: (metric.rule.is_comparison() || metric.is_per_member()).then_some(member),
+                window_seconds: 1,
+                gate: None,
+            };
+            let unresolved = self.render_metric(metric, scope, inputs).err()?;
             Some(format!("metric {} cannot be measured: {}", metric.name, unresolved.describe(member)))
         })
     }
@@ -75,11 +118,15 @@ impl UnresolvedPlaceholder {
             Self::Label(key) => format!(
                 "cluster {member} has no value for label {key}. Correct the query, or run: kubectl label --overwrite membercluster {member} {key}=VALUE"
             ),
+            Self::ForeignNamespace(namespace) => format!(
+                "the payload has no object in namespace {namespace}. A Job or web check can only use a namespace of the payload"
+            ),
             Self::Namespace => {
-                "{{namespace}} needs a payload with exactly one namespace. Write the namespace in a query in spec.analysis".to_owned()
+                "{{namespace}} needs a payload with exactly one namespace. Write the namespace in the analysis"
+                    .to_owned()
             }
             Self::Workload => {
-                "{{workload}} needs a payload with exactly one workload. Write the name in a query in spec.analysis".to_owned()
+                "{{workload}} needs a payload with exactly one workload. Write the name in the analysis".to_owned()
             }
         }
     }
@@ -104,4 +151,14 @@ fn queried_workload(payload: &Payload) -> (&str, &str) {
             (namespace.unwrap_or_default(), only(workloads().map(|object| object.name.as_str())).unwrap_or_default())
         }
     }
+}
+
+/// Returns whether a payload changes an object in this namespace of a member.
+pub(crate) fn has_namespace(payload: &Payload, namespace: &str) -> bool {
+    !namespace.is_empty()
+        && match &payload.content {
+            Content::Images(workload) => workload.namespace == namespace,
+            Content::Fields(fields) => fields.location != crds::Location::Hub && fields.object.namespace == namespace,
+            Content::Manifests(manifests) => manifests.objects.iter().any(|object| object.namespace == namespace),
+        }
 }

@@ -117,7 +117,8 @@ fn pipeline_reads(Pipeline { stages, order, analysis }: &Pipeline, key: &str) ->
 
 fn analysis_reads(analysis: &Analysis, key: &str) -> bool {
     let rate = analysis.success_rate.iter().flat_map(|rate| &rate.queries).flat_map(|(good, total)| [good, total]);
-    analysis.metrics.iter().flat_map(|metric| metric.rule.templates()).chain(rate).any(|query| query.reads_label(key))
+    let reads = |query: &crate::Template| query.reads_label(key);
+    analysis.metrics.iter().any(|metric| metric.rule.any_template(reads)) || rate.into_iter().any(reads)
 }
 
 fn payload_reads(payload: &Payload, key: &str) -> bool {

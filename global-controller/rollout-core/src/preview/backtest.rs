@@ -8,8 +8,8 @@ use crds::Verdict;
 use crate::analysis::{GateEvaluation, MAX_COMPARED};
 use crate::{
     Campaign, Claims, Clock, DesiredState, DueMeasurements, Gate, HubInfo, Inputs, Map, Measurement,
-    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Millis, Reachability, ReceivedAlerts, RolloutState, Run,
-    RunPhase, Sample, SampleKey, Samples, Template, measurements_due,
+    MeasurementRequest, MemberInfo, MemberPhase, MemberRecord, Metric, Millis, Reachability, ReceivedAlerts,
+    RolloutState, Run, RunPhase, Sample, SampleKey, Samples, Template, measurements_due,
 };
 
 /// The maximum number of members retained beyond the step's wave, which is the maximum size of a control group.
@@ -27,6 +27,8 @@ pub struct GateBacktest {
     /// The configured seconds between measurements, before any widening.
     interval_seconds: u32,
     has_alerts: bool,
+    /// The names of the metrics that have no history on the hub.
+    skipped_metrics: Vec<String>,
 }
 
 /// The outcome that a pause would have had.
@@ -54,7 +56,6 @@ impl GateBacktest {
         // Past alerts are not stored.
         let has_alerts = gate.alerts.take().is_some();
 
-        let interval_seconds = gate.schedule.interval_seconds;
         let wave_end = end.min(max_members);
         let control = members.iter().skip(end).take(MAX_CONTROL_MEMBERS);
         let members: Vec<String> = members.iter().take(wave_end).chain(control).cloned().collect();
@@ -75,22 +76,35 @@ impl GateBacktest {
         (run.stages, run.stage_index, run.pipeline) = (vec![run.stage().clone()], 0, Arc::default());
         let mut campaign = Campaign { wave_end, ..Campaign::new(run, members) };
         campaign.count_stages(&Map::new(), &inputs);
-        let backtest = Self { campaign, inputs, updated: end, interval_seconds, has_alerts };
-        (backtest.pause_seconds() > 0).then_some(backtest)
+        let backtest =
+            Self { campaign, inputs, updated: end, interval_seconds: 0, has_alerts, skipped_metrics: Vec::new() };
+        (backtest.campaign.run.pause_seconds() > 0).then_some(backtest)
     }
 
-    /// Widens the interval if necessary, so that the pause has at most `max_measurements` measurements.
+    /// Keeps only the metrics whose history the hub can query, and widens their intervals so that each has at most
+    /// `max_measurements` measurements.
     pub(crate) fn limit_measurements(mut self, max_measurements: u32) -> Self {
         let min_interval = self.pause_seconds().div_ceil(max_measurements.max(1));
         if let Some(gate) = &mut self.campaign.run.gating.gate {
-            gate.schedule.interval_seconds = gate.schedule.interval_seconds.max(min_interval);
+            let skipped =
+                gate.metrics.extract_if(.., |metric| metric.source.name.is_none() || metric.rule.check().is_some());
+            self.skipped_metrics = skipped.map(|metric| metric.name).collect();
+            self.interval_seconds =
+                gate.metrics.iter().map(|metric| metric.schedule.interval_seconds).min().unwrap_or(0);
+            for Metric { schedule, .. } in &mut gate.metrics {
+                schedule.interval_seconds = schedule.interval_seconds.max(min_interval);
+            }
         }
         self
     }
 
-    /// Returns the configured name or the address of the Prometheus that the gate queries.
-    pub fn source(&self) -> &str {
-        self.campaign.run.gating.gate.as_ref().map_or("", |gate| &gate.source)
+    fn metrics(&self) -> impl Iterator<Item = &Metric> {
+        self.campaign.run.gating.gate.iter().flat_map(|gate| &gate.metrics)
+    }
+
+    /// Returns the configured name or the address of each metric's source. Without any, there is nothing to back-test.
+    pub fn sources(&self) -> impl Iterator<Item = &str> {
+        self.metrics().filter_map(|metric| metric.source.name.as_deref())
     }
 
     /// Returns the name of the stage. Empty for `canary`.
@@ -98,14 +112,15 @@ impl GateBacktest {
         self.campaign.run.stage_name()
     }
 
-    /// Returns the length of the pause, in seconds.
+    /// Returns the length of the pause, including the wait for a metric with a longer warm-up time, in seconds.
     pub fn pause_seconds(&self) -> u32 {
-        self.campaign.run.pause_seconds()
+        let first_measurements = self.metrics().map(|metric| metric.first_measurement_seconds(0));
+        first_measurements.fold(self.campaign.run.pause_seconds(), u32::max)
     }
 
-    /// Returns the seconds between measurements.
+    /// Returns the shortest time between the measurements of a metric, in seconds.
     pub fn interval_seconds(&self) -> u32 {
-        self.campaign.run.gating.gate.as_ref().map_or(0, |gate| gate.schedule.interval_seconds)
+        self.metrics().map(|metric| metric.schedule.interval_seconds).min().unwrap_or(0)
     }
 
     /// Returns the configured interval if it was widened.
@@ -115,13 +130,12 @@ impl GateBacktest {
 
     /// Returns whether any query selects the revision.
     pub fn selects_revision(&self) -> bool {
-        let metrics = self.campaign.run.gating.gate.iter().flat_map(|gate| &gate.metrics);
-        metrics.flat_map(|metric| metric.rule.templates()).any(Template::selects_revision)
+        self.metrics().any(|metric| metric.rule.any_template(Template::selects_revision))
     }
 
-    /// Returns whether agents query their local Prometheus, which the hub cannot reach.
-    pub fn is_measured_by_members(&self) -> bool {
-        self.campaign.run.gating.gate.as_ref().is_some_and(|gate| !gate.from.is_hub())
+    /// Returns the names of the checks and of the metrics that agents measure, which a back-test omits.
+    pub fn skipped_metrics(&self) -> &[String] {
+        &self.skipped_metrics
     }
 
     /// Returns whether the gate checks alerts, which the simulation ignores.
@@ -136,7 +150,8 @@ impl GateBacktest {
 
     /// Returns the first measurement requests of the pause.
     pub(crate) fn first_requests(&self, now: Millis) -> Vec<MeasurementRequest> {
-        let started_at = now - i64::from(self.interval_seconds().min(self.pause_seconds())) * 1000;
+        let first_measurements = self.metrics().map(|metric| metric.first_measurement_seconds(self.pause_seconds()));
+        let started_at = now - i64::from(first_measurements.max().unwrap_or(0)) * 1000;
         self.due(&self.simulated_state(started_at), &Samples::new(), now).requests
     }
 

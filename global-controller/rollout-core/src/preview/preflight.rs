@@ -73,7 +73,12 @@ impl PlanPreflight {
 impl StagePreflight {
     fn requests(&self) -> Vec<MeasurementRequest> {
         let Some(preflight) = Preflight::of(&self.run, &self.inputs) else { return Vec::new() };
-        let from_hub = self.run.gating.gate.as_ref().is_some_and(|gate| gate.from.is_hub());
+        let from_hub = self
+            .run
+            .gating
+            .gate
+            .as_ref()
+            .is_some_and(|gate| gate.metrics.iter().all(|metric| metric.source.name.is_some()));
         let members = self.members.iter().take(self.queried).filter(|name| from_hub || self.inputs.is_reachable(name));
         members.filter_map(|name| preflight.request(name)).collect()
     }

@@ -352,6 +352,11 @@ pub enum WaitingOn {
         /// The members and the evidence.
         text: String,
     },
+    /// A Job has ended without evidence, and does not run again until a user retries.
+    CheckInconclusive {
+        /// A description of the result.
+        text: String,
+    },
     /// The success rate is too low on both the updated members and the control group, so there is no evidence against
     /// the revision.
     ControlGroupDegraded {
@@ -444,7 +449,9 @@ impl WaitingOn {
             Self::Preflight { finding: Finding::Pending, .. }
             | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",
             Self::Gate { verdict: Some(Verdict::Fail), .. } => "GateFailed",
-            Self::Gate { verdict: Some(Verdict::Inconclusive), .. } => "GateInconclusive",
+            Self::Gate { verdict: Some(Verdict::Inconclusive), .. } | Self::CheckInconclusive { .. } => {
+                "GateInconclusive"
+            }
             Self::Gate { verdict: Some(Verdict::NoData), .. } => "GateNoData",
             Self::Preflight { finding: Finding::SourceUnreachable, .. } => "SourceUnreachable",
             Self::Preflight { finding: Finding::QueryRejected, .. } => "QueryRejected",
@@ -501,6 +508,7 @@ impl WaitingOn {
             | Self::EarlierCatchUpHeld { .. }
             | Self::SourceMissing { .. }
             | Self::ControlGroupDegraded { .. }
+            | Self::CheckInconclusive { .. }
             | Self::StageEmpty { .. }
             | Self::DegradedAfterSuccess { .. }
             | Self::GateUnconfigured => true,

@@ -5,18 +5,21 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use super::Problems;
+use super::checks::check_provider;
 use crate::common::format;
 use crate::gate::comparison::COMPARISON_REQUIREMENT;
 use crate::gate::template::find_variable;
 use crate::{
-    Address, AlertRule, Analysis, AnalysisSchedule, Condition, MAX_METRICS, Metric, QueryRanges, RateRule, Rule,
-    SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template, WatchdogRule,
+    Address, AlertRule, Analysis, AnalysisSchedule, Condition, FieldLimit, JsonSize, MAX_METRICS, Metric, MetricSource,
+    QueryRanges, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template, WatchdogRule,
 };
 
 /// The maximum number of labels in an alert matcher.
 const MAX_MATCH_LABELS: usize = 16;
 /// The maximum length of a query, in bytes.
 const MAX_QUERY_BYTES: usize = 2048;
+/// The maximum size of the metrics of an analysis, which holds 16 queries of the maximum length. Every decision writes them.
+const MAX_METRICS_SIZE: JsonSize = JsonSize::kibibytes(48, 2048);
 
 /// Parses the analysis at `path` and adds errors to `problems`. The result must not be used if there are errors.
 pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> Analysis {
@@ -26,11 +29,15 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
     problems.check_count(&format!("{path}.metrics"), metrics.len(), 0..=MAX_METRICS, "must have at most 16 metrics");
     let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP]);
     let mut parsed = Vec::new();
+    let schedule = check_schedule(path, analysis, problems);
+    let limit =
+        FieldLimit { field: &format!("{path}.metrics"), size: MAX_METRICS_SIZE, fix: "move scripts into images" };
+    problems.check_size(limit, JsonSize::of_value(metrics));
     for (index, metric) in metrics.iter().enumerate() {
         let field = format!("{path}.metrics[{index}]");
         let is_unique = names.insert(&metric.name);
         problems.require(is_unique, &format!("{field}.name"), &metric.name, "is reserved or already in use");
-        parsed.extend(check_metric(&field, metric, problems));
+        parsed.extend(check_metric(&field, metric, schedule, problems));
     }
     let success_rate = success_rate.as_ref().map(|rate| check_rate(path, rate, problems));
     let max_drop =
@@ -58,7 +65,7 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
         max_drop,
         metrics: parsed,
         alerts,
-        schedule: check_schedule(path, analysis, problems),
+        schedule,
     }
 }
 
@@ -66,7 +73,9 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
 pub(super) fn check_ranges(path: &str, analysis: &Analysis, stage: &Stage, problems: &mut Problems) {
     let Some((pause, total)) = Step::pause_bounds(&stage.steps, stage.soak_seconds) else { return };
     for (field, query) in analysis.queries(path) {
-        if let Some(message) = QueryRanges::of(query).problem(pause.max(analysis.schedule.max_pause_seconds), total) {
+        let metric = analysis.metrics.iter().find(|metric| metric.rule.templates() == [query]);
+        let longest = metric.map_or(analysis.schedule, |metric| metric.schedule).longest_range(pause);
+        if let Some(message) = QueryRanges::of(query).problem(longest, total) {
             problems.require(false, &format!("{field}{}", format::in_stage(&stage.name)), query.as_str(), &message);
         }
     }
@@ -112,14 +121,59 @@ fn source_or_address(prometheus: &crds::PrometheusRef) -> &str {
     prometheus.source.as_deref().or(prometheus.address.as_deref()).unwrap_or_default()
 }
 
-fn check_metric(field: &str, metric: &crds::Metric, problems: &mut Problems) -> Option<Metric> {
-    problems.check_dns_label(&format!("{field}.name"), &metric.name);
-    let query = check_query(&format!("{field}.query"), &metric.query, problems);
-    let condition: Option<Condition> = parse(&format!("{field}.condition"), &metric.condition, problems);
+fn check_metric(
+    path: &str,
+    metric: &crds::Metric,
+    defaults: AnalysisSchedule,
+    problems: &mut Problems,
+) -> Option<Metric> {
+    problems.check_dns_label(&format!("{path}.name"), &metric.name);
+    let rule = match (&metric.query, check_provider(path, metric, problems)) {
+        (Some(query), None) => {
+            check_values_rule(path, query, metric.condition.as_deref().unwrap_or_default(), problems)
+        }
+        (None, Some(spec)) => {
+            let check = spec.try_into().map_err(|error| {
+                problems.require(
+                    false,
+                    path,
+                    &metric.name,
+                    &format!("{error}; write a literal {{{{ as {{{{\"{{{{\"}}}}"),
+                );
+            });
+            check.ok().map(|check| Rule::Check { check })
+        }
+        _ => {
+            problems.require(false, path, &metric.name, "must set exactly one provider");
+            None
+        }
+    }?;
+    let mut check = |name: &str, value: Option<i64>, (min, max), default: u32| {
+        value.map_or(default, |value| problems.check_number(&format!("{path}.{name}"), value, min, max))
+    };
+    let [interval, delay] = [metric.interval, metric.initial_delay].map(|duration| duration.map(|seconds| seconds.0));
+    let failure_limit = check("failureLimit", metric.failure_limit, (0, 1000), defaults.failure_limit);
+    let schedule = AnalysisSchedule {
+        interval_seconds: check("interval", interval, (5, 3600), defaults.interval_seconds),
+        initial_delay_seconds: check(
+            "initialDelay",
+            delay,
+            (0, crds::MAX_DURATION_SECONDS),
+            defaults.initial_delay_seconds,
+        ),
+        failure_limit: if rule.runs_once() { 0 } else { failure_limit },
+        ..defaults
+    };
+    Some(Metric { name: metric.name.clone(), rule, source: MetricSource::default(), schedule })
+}
+
+fn check_values_rule(field: &str, query: &str, text: &str, problems: &mut Problems) -> Option<Rule> {
+    let query = check_query(&format!("{field}.query"), query, problems);
+    let condition: Option<Condition> = parse(&format!("{field}.condition"), text, problems);
     let requires_empty_result = condition.as_ref().is_some_and(Condition::requires_empty_result);
     let message = "can never be met because an empty result counts as no data; append \"or vector(0)\" to the query and compare value instead";
-    problems.require(!requires_empty_result, &format!("{field}.condition"), &metric.condition, message);
-    Some(Metric { name: metric.name.clone(), rule: Rule::Values { query: query?, condition: condition? } })
+    problems.require(!requires_empty_result, &format!("{field}.condition"), text, message);
+    Some(Rule::Values { query: query?, condition: condition? })
 }
 
 fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule {
@@ -167,13 +221,16 @@ fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> 
 }
 
 fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> AnalysisSchedule {
-    let mut check_number = |name: &str, value: i64, min: i64, max: i64| {
-        problems.check_range(&format!("{path}.{name}"), value, min, max);
-        // An out-of-range value was reported above, so the result is never used.
-        u32::try_from(value).unwrap_or_default()
-    };
+    let mut check_number =
+        |name: &str, value, min, max| problems.check_number(&format!("{path}.{name}"), value, min, max);
     AnalysisSchedule {
         interval_seconds: check_number("interval", analysis.interval.0, 5, 3600),
+        initial_delay_seconds: check_number(
+            "initialDelay",
+            analysis.initial_delay.unwrap_or_default().0,
+            0,
+            crds::MAX_DURATION_SECONDS,
+        ),
         failure_limit: check_number("failureLimit", analysis.failure_limit, 0, 1000),
         min_samples: check_number("minSamples", analysis.min_samples, 1, 1000),
         on_no_data: analysis.on_no_data,

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{ActionKind, GateMode, Intent, ReportOutcome};
+use crds::{ActionKind, GateMode, Intent, QueryResult, ReportOutcome};
 use proptest::prelude::*;
 use proptest::sample::select;
-use rollout_core::{MemberPhase, PrometheusResult, Reachability, RunPhase, UpdateStatus, WaitingOn};
+use rollout_core::{MemberPhase, Reachability, RunPhase, UpdateStatus, WaitingOn};
 
 use crate::simulation::metrics::{configured, no_series, of_thousand, single_value};
 use crate::simulation::scenarios::{config, image, name, one_of, ring, stages};
@@ -72,7 +72,7 @@ enum Event {
     Configured(bool),
     Analysis(Option<String>),
     /// Stubs the Prometheus results for a member, or for fleet-wide metrics if there is no member.
-    Prometheus(Option<usize>, Vec<PrometheusResult>),
+    Prometheus(Option<usize>, Vec<QueryResult>),
     /// All measurements that are due are taken.
     Measure,
     /// Another rollout claims a member, if it is unclaimed.
@@ -147,14 +147,14 @@ fn analysis() -> impl Strategy<Value = Option<String>> {
 
 /// Generates Prometheus results: passing, failing, empty or an error. The results for a success rate have the wrong
 /// count for a single query, and vice versa.
-fn prometheus_results() -> impl Strategy<Value = Vec<PrometheusResult>> {
+fn prometheus_results() -> impl Strategy<Value = Vec<QueryResult>> {
     select(vec![
         of_thousand(1000.0),
         of_thousand(1000.0),
         of_thousand(1000.0),
         of_thousand(500.0),
         no_series(),
-        vec![PrometheusResult::Failed("timeout".to_owned()); 2],
+        vec![QueryResult::Failed("timeout".to_owned()); 2],
         single_value(0.0),
         single_value(2.0),
     ])

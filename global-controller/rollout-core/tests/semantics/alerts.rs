@@ -135,8 +135,7 @@ fn rule_26_hold_alert_has_its_reason_and_resolves_with_it() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
     sim.edit(|spec| spec.analysis = Some("{interval: 10}".to_owned()));
     sim.gates = configured();
-    let few_requests =
-        vec![rollout_core::PrometheusResult::Values(vec![10.0]), rollout_core::PrometheusResult::Values(vec![10.0])];
+    let few_requests = vec![crds::QueryResult::Values(vec![10.0]), crds::QueryResult::Values(vec![10.0])];
     sim.stub_metric("success-rate", Some("m1"), few_requests);
     sim.run_for(60);
     assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=GateNoData"]);

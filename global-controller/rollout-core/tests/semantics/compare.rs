@@ -1,7 +1,7 @@
 //! The control group: updated members are compared with members that are not updated yet, over the same window.
 
-use crds::{Phase, Verdict};
-use rollout_core::{MemberPhase, PrometheusResult, Reachability};
+use crds::{Phase, QueryResult, Verdict};
+use rollout_core::{MemberPhase, Reachability};
 
 use crate::simulation::metrics::{canaries, configured, key};
 use crate::simulation::{Simulation, events};
@@ -134,7 +134,7 @@ fn fix_passes_while_the_control_group_is_still_degraded() {
 #[test]
 fn member_below_the_minimum_does_not_fail_until_the_control_group_is_measured() {
     let mut sim = with_control_group();
-    let query_errors = || vec![PrometheusResult::Failed("HTTP 503".to_owned()); 8];
+    let query_errors = || vec![QueryResult::Failed("HTTP 503".to_owned()); 8];
     sim.stub_metric(DROP_METRIC, None, query_errors());
     sim.start_traffic(&["m1"], 500.0, 0.02);
     sim.run_for(60);
@@ -163,7 +163,7 @@ fn rule_26_too_few_control_group_requests_are_no_data_without_rollback() {
 #[test]
 fn rule_27_unavailable_prometheus_makes_the_comparison_inconclusive() {
     let mut sim = with_control_group();
-    sim.stub_metric(DROP_METRIC, None, vec![PrometheusResult::Failed("HTTP 503".to_owned()); 8]);
+    sim.stub_metric(DROP_METRIC, None, vec![QueryResult::Failed("HTTP 503".to_owned()); 8]);
     sim.run_for(200);
     assert_eq!(sim.reason(), "GateInconclusive");
     sim.stubbed_results.clear();

@@ -1,7 +1,7 @@
 //! Metrics that each member's agent queries from its own Prometheus.
 
-use crds::{GateMode, Phase};
-use rollout_core::{PrometheusResult, QueryTarget};
+use crds::{GateMode, Phase, QueryResult};
+use rollout_core::QueryTarget;
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, configured, key, of_thousand, single_value, unconfigured};
@@ -23,7 +23,8 @@ fn every_query_is_sent_to_every_updated_member() {
     sim.settle();
     sim.advance(10);
     let due = sim.due_measurements().requests;
-    let queried: Vec<_> = due.iter().map(|measurement| (measurement.key.clone(), measurement.target.clone())).collect();
+    let queried: Vec<_> =
+        due.iter().map(|measurement| (measurement.key.clone(), measurement.queries[0].target.clone())).collect();
     let member_query = |member: &str| (key("queue", Some(member)), QueryTarget::Member(member.to_owned()));
     assert_eq!(queried, [member_query("m1"), member_query("m2")]);
     sim.stub_metric("queue", Some("m2"), single_value(9.0));
@@ -46,7 +47,7 @@ fn member_queries_need_no_hub_prometheus_but_use_the_configured_minimum() {
 #[test]
 fn rule_27_agent_that_cannot_query_holds_the_run_and_is_named() {
     let mut sim = fixture(&RATE.replace("interval", "onNoData: Rollback, interval"));
-    let error = || PrometheusResult::Failed("its agent has no --prometheus-url".to_owned());
+    let error = || QueryResult::Failed("its agent has no --prometheus-url".to_owned());
     sim.stub_metric("success-rate", Some("m2"), vec![error(), error()]);
     sim.run_for(90);
     assert_eq!((sim.reason(), sim.phase()), ("GateInconclusive", Phase::Holding));
@@ -67,11 +68,11 @@ fn switching_to_hub_queries_requires_a_configured_source() {
     sim.gates = configured();
     sim.settle();
     sim.advance(10);
-    assert_eq!(sim.due_measurements().requests[0].target, QueryTarget::Source("central".to_owned()));
+    assert_eq!(sim.due_measurements().requests[0].queries[0].target, QueryTarget::Source("central".to_owned()));
     sim.edit(|spec| spec.analysis = Some(RATE.to_owned()));
     sim.settle();
     sim.advance(10);
-    assert_eq!(sim.due_measurements().requests[0].target, QueryTarget::Member("m1".to_owned()));
+    assert_eq!(sim.due_measurements().requests[0].queries[0].target, QueryTarget::Member("m1".to_owned()));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Metric gates: the measurement schedule and the resulting verdicts.
 
-use crds::{Phase, Verdict};
-use rollout_core::{MemberPhase, PrometheusResult, QueryTarget, RunPhase};
+use crds::{Phase, QueryResult, Verdict};
+use rollout_core::{MemberPhase, QueryTarget, RunPhase};
 
 use crate::simulation::metrics::{canaries, configured, key, no_series, of_thousand, single_value};
 use crate::simulation::{Simulation, events};
@@ -120,7 +120,7 @@ fn rule_23_final_measurement_is_at_the_end_and_must_pass() {
 #[test]
 fn rule_23_gate_needs_as_many_measurements_as_fit_in_the_pause() {
     let mut sim = canaries(60, "{interval: 10}");
-    let query_errors = || vec![PrometheusResult::Failed("connection refused".to_owned()); 2];
+    let query_errors = || vec![QueryResult::Failed("connection refused".to_owned()); 2];
     for member in ["m1", "m2"] {
         sim.stub_metric("success-rate", Some(member), query_errors());
     }
@@ -161,7 +161,7 @@ fn rule_27_no_data_holds_the_run_and_emits_one_event() {
 #[test]
 fn on_no_data_rollback_applies_to_missing_data_but_not_to_errors() {
     let mut sim = canaries(60, "{interval: 10, onNoData: Rollback}");
-    sim.stub_metric("success-rate", Some("m1"), vec![PrometheusResult::Failed("HTTP 503".to_owned()); 2]);
+    sim.stub_metric("success-rate", Some("m1"), vec![QueryResult::Failed("HTTP 503".to_owned()); 2]);
     sim.stub_metric("success-rate", Some("m2"), no_series());
     sim.run_for(59);
     assert_eq!(sim.reason(), "Pause", "traffic may still arrive");
@@ -170,7 +170,7 @@ fn on_no_data_rollback_applies_to_missing_data_but_not_to_errors() {
     assert!(started.contains("(onNoData is Rollback): metric success-rate has no data: no requests to"), "{started}");
 
     let mut sim = canaries(60, "{interval: 10, onNoData: Rollback}");
-    sim.stub_metric("success-rate", Some("m1"), vec![PrometheusResult::Failed("HTTP 503".to_owned()); 2]);
+    sim.stub_metric("success-rate", Some("m1"), vec![QueryResult::Failed("HTTP 503".to_owned()); 2]);
     sim.run_for(120);
     assert_eq!(sim.reason(), "GateInconclusive");
 }
@@ -235,7 +235,10 @@ fn rule_26_configured_defaults_are_pinned_at_the_start_of_the_run() {
     sim.gates.sources = vec!["new".to_owned()];
     let lines = sim.settle();
     assert_eq!(events(&lines, "GateChanged"), Vec::<String>::new());
-    assert_eq!(sim.state.run().unwrap().gating.gate.as_ref().unwrap().source, "central");
+    assert_eq!(
+        sim.state.run().unwrap().gating.gate.as_ref().unwrap().metrics[0].source.name.as_deref().unwrap(),
+        "central"
+    );
     sim.stub_metric("success-rate", Some("m1"), of_thousand(999.0));
     sim.run_for(60);
     assert_eq!(sim.reason(), "done");
@@ -280,7 +283,7 @@ fn rule_25_window_starts_when_the_member_became_healthy() {
     let due = sim.due_measurements().requests;
     let queries: Vec<&str> = due[0].queries.iter().map(|query| query.text.as_str()).collect();
     assert_eq!(queries, ["good{cluster=\"m1\"}[10s]", "total{cluster=\"m1\"}[10s]"]);
-    assert_eq!((due[0].window_seconds, &due[0].target), (10, &QueryTarget::Source("central".to_owned())));
+    assert_eq!((due[0].window_seconds, &due[0].queries[0].target), (10, &QueryTarget::Source("central".to_owned())));
 }
 
 #[test]
@@ -513,7 +516,7 @@ fn rule_46_address_must_have_an_allowed_origin() {
     sim.run_for(10);
     assert_eq!(sim.reason(), "Pause");
     sim.advance(10);
-    let target = sim.due_measurements().requests[0].target.clone();
+    let target = sim.due_measurements().requests[0].queries[0].target.clone();
     assert_eq!(target, QueryTarget::Source("https://prometheus.example.com/base".to_owned()));
     // The allowlist also applies in the middle of a run.
     sim.gates.allowed_origins = vec!["http://prometheus.example.com".parse().unwrap()];

@@ -1,7 +1,7 @@
 //! The preflight of the analysis, and placeholders that have no value.
 
-use crds::{Phase, PlanResponse};
-use rollout_core::{PlanPreflight, PrometheusResult, Samples, preview};
+use crds::{Phase, PlanResponse, QueryResult};
+use rollout_core::{PlanPreflight, Samples, preview};
 
 use crate::simulation::metrics::{canaries, configured};
 use crate::simulation::{Simulation, Spec};
@@ -26,12 +26,12 @@ fn fleet(analysis: &str, labeled: &[&str]) -> Simulation {
 
 const ALL: [&str; 4] = ["m1", "m2", "m3", "m4"];
 
-fn rejected() -> PrometheusResult {
-    PrometheusResult::Failed("server returned HTTP 401".to_owned())
+fn rejected() -> QueryResult {
+    QueryResult::Failed("server returned HTTP 401".to_owned())
 }
 
-fn unreachable() -> PrometheusResult {
-    PrometheusResult::Unavailable("connection refused".to_owned())
+fn unreachable() -> QueryResult {
+    QueryResult::Unavailable("connection refused".to_owned())
 }
 
 #[track_caller]
@@ -41,7 +41,7 @@ fn assert_state(sim: &mut Simulation, seconds: i64, reason: &str, updated: usize
 }
 
 /// Returns the plan, where every query has this result.
-fn plan(sim: &Simulation, result: &PrometheusResult) -> PlanResponse {
+fn plan(sim: &Simulation, result: &QueryResult) -> PlanResponse {
     let (rollout, inputs) = (sim.rollout().unwrap(), sim.inputs());
     let mut plan = preview(&sim.state, rollout, &inputs);
     let preflight = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap();
@@ -57,7 +57,7 @@ fn rule_25_missing_or_empty_label_holds_the_step_until_it_is_set() {
     for from in ["Hub", "Member"] {
         let mut sim = fleet(&analysis(from, BY_LABEL), &["m1", "m3"]);
         sim.set_label("m4", "name", "");
-        let planned = plan(&sim, &PrometheusResult::Values(vec![0.0])).waiting_on.unwrap().message;
+        let planned = plan(&sim, &QueryResult::Values(vec![0.0])).waiting_on.unwrap().message;
         assert!(planned.contains("2 clusters (m2, m4)"), "{planned}");
         assert_state(&mut sim, 10, "PlaceholderUnresolved", 0);
         assert!(sim.message().ends_with("kubectl label --overwrite membercluster m2 name=VALUE"), "{}", sim.message());
@@ -83,7 +83,7 @@ fn rule_25_label_removed_during_a_pause_is_inconclusive() {
 #[test]
 fn rule_25_control_group_without_the_label_holds_the_first_step() {
     let mut sim = fleet(COMPARE, &["m1", "m2", "m3"]);
-    assert!(plan(&sim, &PrometheusResult::Values(vec![0.0])).waiting_on.is_some());
+    assert!(plan(&sim, &QueryResult::Values(vec![0.0])).waiting_on.is_some());
     assert_state(&mut sim, 10, "PlaceholderUnresolved", 0);
     assert!(sim.message().contains("cluster m4 has no value"), "{}", sim.message());
 }
@@ -141,7 +141,7 @@ fn rule_26_failed_preflight_holds_the_first_step_until_the_source_answers() {
             assert_state(&mut sim, 100, reason, 0);
             assert_eq!(sim.phase(), Phase::Holding);
             // The value is not compared with the condition.
-            sim.stub_preflight("m2", PrometheusResult::Values(vec![f64::NAN, 1e9]));
+            sim.stub_preflight("m2", QueryResult::Values(vec![f64::NAN, 1e9]));
             assert_state(&mut sim, 30, "Pause", 2);
         }
     }
@@ -149,7 +149,7 @@ fn rule_26_failed_preflight_holds_the_first_step_until_the_source_answers() {
 
 #[test]
 fn rule_26_several_series_hold_unless_the_condition_aggregates_them() {
-    let (per_pod, by_value) = (PrometheusResult::Values(vec![0.1, 0.2]), analysis("Hub", "errors"));
+    let (per_pod, by_value) = (QueryResult::Values(vec![0.1, 0.2]), analysis("Hub", "errors"));
     for analysis in ["", by_value.as_str()] {
         let mut sim = fleet(analysis, &[]);
         assert_eq!(plan(&sim, &per_pod).waiting_on.unwrap().reason, "QueryRejected");
@@ -163,7 +163,7 @@ fn rule_26_several_series_hold_unless_the_condition_aggregates_them() {
 #[test]
 fn rule_26_warning_names_every_empty_metric() {
     let sim = fleet("{successRate: {}, metrics: [{name: lag, query: lag, condition: value < 1}]}", &[]);
-    let warnings = plan(&sim, &PrometheusResult::Values(Vec::new())).warnings.concat();
+    let warnings = plan(&sim, &QueryResult::Values(Vec::new())).warnings.concat();
     assert!(warnings.contains("metric success-rate") && warnings.contains("metric lag"), "{warnings}");
 }
 
@@ -191,7 +191,7 @@ fn rule_26_preflight_queries_only_the_next_members() {
 #[test]
 fn rule_26_empty_result_is_a_warning_even_behind_a_fallback() {
     for analysis in [String::new(), analysis("Hub", BY_LABEL)] {
-        let (mut sim, empty) = (fleet(&analysis, &ALL), PrometheusResult::Values(Vec::new()));
+        let (mut sim, empty) = (fleet(&analysis, &ALL), QueryResult::Values(Vec::new()));
         let planned = plan(&sim, &empty);
         assert_eq!((planned.waiting_on, planned.warnings.len()), (None, 1));
         sim.stub_preflight("m2", empty);

@@ -1,7 +1,7 @@
 //! The preview of a rollout must match what the run then does.
 
-use crds::{PlanResponse, PlannedStep, Verdict};
-use rollout_core::{BacktestOutcome, GateBacktest, PrometheusResult, Reachability, gate_backtests, preview};
+use crds::{PlanResponse, PlannedStep, QueryResult, Verdict};
+use rollout_core::{BacktestOutcome, GateBacktest, Reachability, gate_backtests, preview};
 
 use crate::simulation::metrics::{canaries, configured, no_series, of_thousand, single_value};
 use crate::simulation::{Simulation, Spec};
@@ -113,7 +113,7 @@ fn plan_shows_the_first_queries_of_each_gate() {
         canaries(60, "{interval: 10, successRate: {}, metrics: [{name: load, query: up, condition: value < 1}]}");
     let plan = plan_of(&sim);
     let gate = plan.steps[0].gate.clone().unwrap();
-    assert_eq!((gate.series, gate.interval_seconds, gate.measurements), (3, 10, 6));
+    assert_eq!((gate.series, gate.metrics[0].schedule.as_str()), (3, "source \"central\", every 10s, 6 required"));
     assert_eq!(gate.metrics[0].condition, "success rate at least 99.5% over at least 100 requests");
     sim.settle();
     sim.advance(10);
@@ -128,7 +128,7 @@ fn plan_shows_the_first_queries_of_each_gate() {
 }
 
 /// Back-tests the pause with these Prometheus results for m2, and passing results for the other members.
-fn back_test(sim: &Simulation, results: &[PrometheusResult]) -> BacktestOutcome {
+fn back_test(sim: &Simulation, results: &[QueryResult]) -> BacktestOutcome {
     only_gate(sim).simulate(sim.now - 1_000_000, |measurement, before| {
         let is_target = measurement.key.member.as_deref() == Some("m2");
         let passing = if measurement.queries.len() == 2 { of_thousand(1000.0) } else { single_value(0.1) };
@@ -138,7 +138,7 @@ fn back_test(sim: &Simulation, results: &[PrometheusResult]) -> BacktestOutcome 
 
 #[test]
 fn back_test_matches_a_real_pause_on_the_same_results() {
-    let error = PrometheusResult::Failed("no answer in time".to_owned());
+    let error = QueryResult::Failed("no answer in time".to_owned());
     let cases = [
         (of_thousand(1000.0), Verdict::Pass),
         (of_thousand(994.0), Verdict::Fail),

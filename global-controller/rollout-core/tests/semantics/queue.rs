@@ -1,8 +1,8 @@
 //! Rules 56 and 59: a new revision waits for the current run, supersedes it, or is expedited.
 
 use crds::ActionKind::{Abort, Approve, Expedite, Resume};
+use crds::QueryResult;
 use crds::RunOutcome::{Succeeded, Superseded};
-use rollout_core::PrometheusResult;
 
 use crate::simulation::stages::{APPROVAL, staged};
 use crate::simulation::{Simulation, events};
@@ -146,7 +146,7 @@ fn rule_59_pausing_the_preflight_and_health_checks_still_apply() {
     let mut sim = soaking("");
     sim.edit(|spec| spec.paused = true);
     sim.release_image("bad5");
-    sim.stub_preflight("dev1", PrometheusResult::Failed("parse error".to_owned()));
+    sim.stub_preflight("dev1", QueryResult::Failed("parse error".to_owned()));
     sim.apply_action(Expedite, "bad5");
     sim.assert_fleet("Paused", "v2 v1");
     sim.edit(|spec| spec.paused = false);

@@ -1,9 +1,7 @@
 //! A fake Prometheus. It returns the results that a test stubs, and passing results otherwise.
 
-use crds::GateMode;
-use rollout_core::{
-    DefaultRate, GateSettings, MeasurementRequest, Millis, PrometheusResult, Sample, SampleKey, measurements_due,
-};
+use crds::{GateMode, QueryResult};
+use rollout_core::{DefaultRate, GateSettings, MeasurementRequest, Millis, Sample, SampleKey, measurements_due};
 
 use super::Simulation;
 
@@ -50,12 +48,12 @@ pub fn background(metric: &str, member: Option<&str>) -> SampleKey {
 }
 
 /// Returns the query results for `good` successful requests out of 1,000.
-pub fn of_thousand(good: f64) -> Vec<PrometheusResult> {
-    vec![PrometheusResult::Values(vec![good]), PrometheusResult::Values(vec![1000.0])]
+pub fn of_thousand(good: f64) -> Vec<QueryResult> {
+    vec![QueryResult::Values(vec![good]), QueryResult::Values(vec![1000.0])]
 }
 
-pub fn single_value(value: f64) -> Vec<PrometheusResult> {
-    vec![PrometheusResult::Values(vec![value])]
+pub fn single_value(value: f64) -> Vec<QueryResult> {
+    vec![QueryResult::Values(vec![value])]
 }
 
 /// A constant rate of requests to a member.
@@ -67,13 +65,13 @@ pub struct Traffic {
 }
 
 /// Returns the query results for a member without traffic: no series at all.
-pub fn no_series() -> Vec<PrometheusResult> {
-    vec![PrometheusResult::Values(vec![]), PrometheusResult::Values(vec![])]
+pub fn no_series() -> Vec<QueryResult> {
+    vec![QueryResult::Values(vec![]), QueryResult::Values(vec![])]
 }
 
 impl Simulation {
     /// Stubs the query results of a series from now on.
-    pub fn stub_metric(&mut self, metric: &str, member: Option<&str>, results: Vec<PrometheusResult>) {
+    pub fn stub_metric(&mut self, metric: &str, member: Option<&str>, results: Vec<QueryResult>) {
         self.stubbed_results.insert(key(metric, member), results);
     }
 
@@ -86,21 +84,21 @@ impl Simulation {
     }
 
     /// Evaluates a default query against the simulated traffic: the exact number of requests in its window.
-    fn count_requests(&self, query: &str, at: Millis) -> Option<PrometheusResult> {
+    fn count_requests(&self, query: &str, at: Millis) -> Option<QueryResult> {
         let (metric, rest) = query.split_once("{cluster=\"")?;
         let (member, window) = rest.split_once("\"}[")?;
         let window: Millis = window.strip_suffix("s]")?.parse().ok()?;
         if self.traffic.is_empty() {
             return None;
         }
-        let Some(traffic) = self.traffic.get(member) else { return Some(PrometheusResult::Values(vec![])) };
+        let Some(traffic) = self.traffic.get(member) else { return Some(QueryResult::Values(vec![])) };
         let ends = traffic.iter().skip(1).map(|next| next.from).chain([at]);
         let requests_in = |(segment, end): (&Traffic, Millis)| {
             let millis = (end.min(at) - segment.from.max(at - window * 1000)).max(0);
             let fraction = if metric == "good" { 1.0 - segment.failure_rate } else { 1.0 };
             f64::from(u32::try_from(millis).expect("the window fits in u32")) / 1000.0 * segment.per_second * fraction
         };
-        Some(PrometheusResult::Values(vec![traffic.iter().zip(ends).map(requests_in).sum()]))
+        Some(QueryResult::Values(vec![traffic.iter().zip(ends).map(requests_in).sum()]))
     }
 
     pub fn due_measurements(&self) -> rollout_core::DueMeasurements {
@@ -121,7 +119,7 @@ impl Simulation {
     }
 
     /// Stubs the result of every query in a member's preflight from now on.
-    pub fn stub_preflight(&mut self, member: &str, result: PrometheusResult) {
+    pub fn stub_preflight(&mut self, member: &str, result: QueryResult) {
         self.stub_metric("_preflight", Some(member), vec![result]);
     }
 

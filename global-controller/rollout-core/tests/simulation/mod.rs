@@ -22,11 +22,11 @@ pub mod stages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{ClusterScopeRolloutStatus, Fence, GateMode, RolloutAssignment, RolloutAssignmentStatus};
+use crds::{ClusterScopeRolloutStatus, Fence, GateMode, QueryResult, RolloutAssignment, RolloutAssignmentStatus};
 use rollout_core::{
     ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs, Map,
-    MemberInfo, Millis, Problem, PrometheusResult, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey,
-    Samples, Summary, WaitingOn, alerts, decide, summarize, waiting_on,
+    MemberInfo, Millis, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey, Samples, Summary,
+    WaitingOn, alerts, decide, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -54,7 +54,7 @@ pub struct Simulation {
     /// The alerts received from Alertmanagers.
     pub received_alerts: ReceivedAlerts,
     /// Stubbed Prometheus results by series. Series without an entry pass.
-    pub stubbed_results: BTreeMap<SampleKey, Vec<PrometheusResult>>,
+    pub stubbed_results: BTreeMap<SampleKey, Vec<QueryResult>>,
     /// The traffic history of each member that has traffic.
     pub traffic: BTreeMap<String, Vec<metrics::Traffic>>,
     pub hub_fresh: bool,

@@ -31,12 +31,15 @@ async fn member_is_queried_over_its_stream_and_can_only_respond_for_itself() {
     assert_eq!(response.status(), 200);
     let mut lines = response.into_body().into_data_stream();
 
-    let pending = replica.member_queries.start_query("m1", (vec!["up".to_owned()], 7), Instant::now()).unwrap();
+    let pending = replica
+        .member_queries
+        .start_query("m1", (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), Instant::now())
+        .unwrap();
     replica.caches.streams.wake("m1");
     let MemberQuery { id, at_millis, queries, .. } = next_query(&mut lines).await;
-    assert_eq!((at_millis, queries), (7, vec!["up".to_owned()]));
+    assert_eq!((at_millis, queries), (7, vec![crds::ProviderQuery::Metric("up".to_owned())]));
 
-    let values = vec![QueryResult::Values(vec!["1".to_owned()])];
+    let values = vec![QueryResult::Values(vec![1.0])];
     let results = MemberQueryResponse { member: "m1".to_owned(), id, results: values.clone() };
     assert_eq!(replica.post_as("m2", "/v1/samples", &json!(results)).await, 403);
     let foreign = MemberQueryResponse { member: "m2".to_owned(), ..results.clone() };

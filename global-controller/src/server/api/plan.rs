@@ -184,7 +184,7 @@ async fn build_plan(
         preflight.report(&samples, &mut response);
     }
     if let Some(seconds) = seconds {
-        for source in gates.iter().map(|(_, gate)| gate.source()).collect::<BTreeSet<_>>() {
+        for source in gates.iter().flat_map(|(_, gate)| gate.sources()).collect::<BTreeSet<_>>() {
             authorize_source(&planner.measurer.caches, source, &scopes, user_client).await?;
         }
         response.back_test = Some(run_back_test(planner, gates, seconds).await?);
@@ -244,8 +244,8 @@ async fn run_preflight(
         return Err("the controller runs them only for a port-forward".to_owned());
     }
     let (mut sources, mut queries_members) = (BTreeSet::new(), false);
-    for request in &requests {
-        match &request.target {
+    for query in requests.iter().flat_map(|request| &request.queries) {
+        match &query.target {
             QueryTarget::Source(source) => drop(sources.insert(source)),
             QueryTarget::Member(_) => queries_members = true,
         }

@@ -41,6 +41,7 @@ fn numbers(list: &RunList) -> Vec<i64> {
 
 fn sample(step: usize, at: Millis) -> (SampleKey, Sample) {
     let sample = Sample {
+        check: None,
         gate: GateId { run: 1, step, started_at: 0 },
         revision: Revision("7a".into()),
         at,

@@ -146,7 +146,7 @@ fn lift_quarantine(draft: &mut Draft<'_>, payload: &Payload) -> String {
 
 fn describe_retry_in_run(draft: &mut Draft<'_>, run: &Run) -> Result<String, Rejection> {
     let blocked = blocked_members(draft, run);
-    if blocked.is_empty() && gate::has_failed(draft) {
+    if blocked.is_empty() && gate::can_be_retried(draft) {
         return Ok("The pause and its measurements restart.".to_owned());
     }
     if blocked.is_empty() {
@@ -214,7 +214,7 @@ fn blocked_members(draft: &mut Draft<'_>, run: &Run) -> Vec<String> {
 /// Restarts a failed gate, and reissues the assignments of blocked members with a full progress deadline. The new
 /// assignment fence makes each agent start over.
 fn restart_blocked_members(draft: &mut Draft<'_>, run: &Run) {
-    if gate::has_failed(draft) {
+    if gate::can_be_retried(draft) {
         gate::restart_gate(draft, "GateRestarted", "Pause and measurements restarted after a retry");
     }
     let since = draft.inputs.now;

@@ -41,7 +41,9 @@ impl WaitingOn {
             | Self::MemberHealth { members, .. }
             | Self::ManualPodDeletion { members } => (members, "had not become healthy"),
             Self::Finishing { cause, .. } => return Some(cause.clone()),
-            Self::Gate { verdict: Some(_), text, .. } | Self::ControlGroupDegraded { text } => {
+            Self::Gate { verdict: Some(_), text, .. }
+            | Self::ControlGroupDegraded { text }
+            | Self::CheckInconclusive { text } => {
                 return Some(text.clone());
             }
             Self::RollbackBlocked { member, reason } => {
@@ -222,6 +224,9 @@ impl WaitingOn {
             }
             Self::SourceMissing { source } => format_missing_source(source),
             Self::Gate { verdict, text, .. } => format_gate(*verdict, text, rollout),
+            Self::CheckInconclusive { text } => format!(
+                "Gate inconclusive: {text}. To restart the pause and its Jobs, run: kubectl clusterrollout retry {rollout} --reason REASON"
+            ),
             Self::Preflight { finding, text } => format_preflight(*finding, text),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback. The pause restarts when the control group recovers. Look for an incident that affects both groups."

@@ -452,6 +452,9 @@ fn normal_progress(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
     if let Some(degraded) = gate.as_ref().filter(|gate| gate.is_fleet_wide) {
         return Some(WaitingOn::ControlGroupDegraded { text: degraded.text.clone() });
     }
+    if let Some(gate) = gate.as_ref().filter(|gate| gate.needs_retry) {
+        return Some(WaitingOn::CheckInconclusive { text: gate.text.clone() });
+    }
     let members = view.tally(CampaignKind::Latest).map_or(0, |tally| tally.assigned);
     let timer_ends_at = match run.phase {
         RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at }) => Some(ends_at),

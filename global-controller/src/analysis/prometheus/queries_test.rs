@@ -1,11 +1,13 @@
 //! Tests for query batching: the number of requests, and how results are attributed when a server fails.
 
 use axum::http::StatusCode;
-use rollout_core::{MEMBER_MARK, MemberPattern, PrometheusResult};
+use crds::QueryResult;
+use rollout_core::{MEMBER_MARK, MemberPattern};
 use serde_json::json;
 
 use super::*;
-use crate::analysis::{QueryMetrics, to_prometheus_result};
+use crate::analysis::QueryMetrics;
+use crate::analysis::prometheus::to_query_result;
 use crate::config::remote::Secrets;
 use crate::testing::environment::member_names;
 use crate::testing::gate::{FakePrometheus, member_series};
@@ -13,6 +15,8 @@ use crate::testing::gate::{FakePrometheus, member_series};
 fn query(member: &str) -> Query {
     let marked = format!(r#"sum(errors{{cluster="{MEMBER_MARK}"}})"#);
     Query {
+        target: rollout_core::QueryTarget::default(),
+        check: None,
         text: marked.replace(MEMBER_MARK, member),
         member_pattern: Some(MemberPattern { marked, value: member.to_owned() }),
     }
@@ -24,8 +28,8 @@ async fn query_member_values(prometheus: &FakePrometheus, members: usize) -> Vec
     let queries: Vec<Query> = member_names(members).iter().map(|name| query(name)).collect();
     let input: Vec<_> =
         queries.iter().map(|query| SourceQuery { source: "central", query, times: EvalTimes::At(1_000) }).collect();
-    let results = run_queries(&sources, &input).await.into_iter().flatten().map(to_prometheus_result);
-    results.map(|result| if let PrometheusResult::Values(values) = result { Some(values) } else { None }).collect()
+    let results = run_queries(&sources, &input).await.into_iter().flatten().map(to_query_result);
+    results.map(|result| if let QueryResult::Values(values) = result { Some(values) } else { None }).collect()
 }
 
 #[tokio::test]

@@ -11,8 +11,8 @@ use prometheus_query::{EvalTimes, QueryFailure, QueryOutput, QueryResponse};
 use rollout_core::{Address, Origin};
 use tokio::time::Instant;
 
-use super::QueryMetrics;
-use super::prometheus::Source;
+use super::client::Source;
+use crate::common::metrics::QueryMetrics;
 use crate::config::SourceConfig;
 use crate::config::remote::Secrets;
 

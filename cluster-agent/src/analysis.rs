@@ -1,0 +1,103 @@
+//! Runs the hub's queries in the member, each through its provider, and sends the results to the hub.
+
+pub mod prometheus;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use analysis_provider::{Provider as _, run_calls};
+use crds::{Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
+use futures::FutureExt as _;
+use prometheus_query::with_causes;
+use tokio::sync::Semaphore;
+
+use crate::common::metrics::Metrics;
+use crate::hub::HubClient;
+use prometheus::{MemberPrometheus, MetricQuery, PrometheusProvider};
+
+/// The timeout of one query, which is the hub's timeout minus the round trip.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time reserved for sending the results to the hub.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
+/// The maximum number of concurrent batches. Each rollout has at most one in flight.
+const MAX_CONCURRENT_BATCHES: usize = 16;
+/// The maximum number of queries per batch, which matches the hub's limit.
+const MAX_QUERIES: usize = 64;
+
+/// Runs member queries from the hub.
+#[derive(Debug)]
+pub struct QueryRunner {
+    member: String,
+    hub: Arc<HubClient>,
+    prometheus: Option<PrometheusProvider>,
+    permits: Arc<Semaphore>,
+    metrics: Arc<Metrics>,
+}
+
+impl QueryRunner {
+    /// Creates a runner. Without `prometheus`, every metric query fails with a message that none is configured.
+    pub fn new(member: &str, hub: Arc<HubClient>, prometheus: Option<MemberPrometheus>, metrics: Arc<Metrics>) -> Self {
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_BATCHES));
+        Self { member: member.to_owned(), hub, prometheus: prometheus.map(PrometheusProvider::new), permits, metrics }
+    }
+
+    /// Returns true if a Prometheus is configured.
+    pub fn has_prometheus(&self) -> bool {
+        self.prometheus.is_some()
+    }
+
+    /// Runs a batch in a separate task so that it does not block the stream.
+    ///
+    /// If too many batches are in flight, the batch is dropped, and the hub repeats it at the next measurement.
+    pub fn spawn_batch(self: &Arc<Self>, batch: MemberQuery) {
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+            self.metrics.record_member_query("dropped");
+            return tracing::warn!(
+                id = batch.id,
+                "dropped a member query; {MAX_CONCURRENT_BATCHES} are already in flight"
+            );
+        };
+        let runner = Arc::clone(self);
+        tokio::spawn(async move {
+            let _permit = permit;
+            let MemberQuery { id, at_millis, timeout_millis, queries } = batch;
+            let timeout = Duration::from_millis(timeout_millis);
+            let limit = timeout.checked_sub(RESPONSE_MARGIN).unwrap_or(timeout).min(QUERY_TIMEOUT);
+            let results = runner.run_queries(&queries, at_millis, limit).await;
+            let response = MemberQueryResponse { member: runner.member.clone(), id, results };
+            match runner.hub.post("/v1/samples", &response).await {
+                Ok(()) => runner.metrics.record_member_query("sent"),
+                Err(error) => {
+                    runner.metrics.record_member_query("failed");
+                    tracing::warn!(error = with_causes(&error), "failed to send query results to the hub");
+                }
+            }
+        });
+    }
+
+    async fn run_queries(&self, queries: &[ProviderQuery], at_millis: i64, timeout: Duration) -> Vec<QueryResult> {
+        if queries.len() > MAX_QUERIES {
+            return vec![
+                QueryResult::Failed(format!("the agent accepts at most {MAX_QUERIES} queries"));
+                queries.len()
+            ];
+        }
+        run_calls(queries.iter().map(|query| self.run_query(query, at_millis, timeout).boxed()).collect()).await
+    }
+
+    async fn run_query(&self, query: &ProviderQuery, at_millis: i64, timeout: Duration) -> QueryResult {
+        match (query, &self.prometheus) {
+            (ProviderQuery::Metric(text), Some(provider)) => {
+                provider.start(&MetricQuery { text, at_millis, timeout }).await
+            }
+            (ProviderQuery::Metric(_), None) => QueryResult::Failed("the agent has no --prometheus-url".to_owned()),
+            (ProviderQuery::Check(check), _) => run_check(check),
+        }
+    }
+}
+
+fn run_check(check: &Check) -> QueryResult {
+    match check.spec {
+        CheckSpec::Job(_) => QueryResult::Failed("the member chart does not enable analysis Jobs".to_owned()),
+    }
+}

@@ -1,0 +1,37 @@
+//! Cancels the checks of a pause that has ended, whatever ended it (rule 67).
+//!
+//! A sample keeps the handle of its check until the provider confirms, so a new leader finishes the cancellation.
+
+use crds::{Check, CheckOperation};
+
+use super::ActiveGate;
+use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
+use crate::{GateId, Inputs, Millis, Query, QueryTarget, Run, SampleKey};
+
+/// The delay before a cancellation is repeated, or an unreachable member is considered again.
+const RETRY_MILLIS: Millis = 10_000;
+
+/// Adds the cancellations that are due. Until a check is canceled, its sample is neither replaced nor deleted.
+pub(super) fn add_cancellations(run: &Run, inputs: &Inputs, due: &mut DueMeasurements) {
+    let active = ActiveGate::of(run).map(|active| active.id);
+    for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active, inputs)) {
+        let Some(progress) = &sample.check else { continue };
+        let (handle, member) = (&progress.handle, key.member.as_deref().unwrap_or_default());
+        let source = handle.spec.source().map(str::to_owned);
+        let is_recent = handle.operation == CheckOperation::Cancel && inputs.now < sample.at + RETRY_MILLIS;
+        due.wake_at(if is_recent { sample.at } else { inputs.now } + RETRY_MILLIS);
+        if !is_recent && (source.is_some() || inputs.is_reachable(member)) {
+            let target = source.map_or_else(|| QueryTarget::Member(member.to_owned()), QueryTarget::Source);
+            let query = Query::of_check(target, Check { operation: CheckOperation::Cancel, ..handle.clone() });
+            let request = MeasurementRequest::new(run, key.clone(), sample.gate, RequestPurpose::Cancel, inputs.now);
+            due.requests.push(MeasurementRequest { queries: vec![query], ..request });
+        }
+    }
+    due.obsolete.retain(|key| !awaits_cancellation(key, active, inputs));
+}
+
+/// Returns whether a series still has the check of a gate other than `active`. A deleted member has no agent to ask.
+pub(super) fn awaits_cancellation(key: &SampleKey, active: Option<GateId>, inputs: &Inputs) -> bool {
+    inputs.samples.get(key).is_some_and(|sample| sample.check.is_some() && Some(sample.gate) != active)
+        && key.member.as_ref().is_none_or(|member| inputs.members.contains_key(member))
+}

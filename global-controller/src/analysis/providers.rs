@@ -1,0 +1,59 @@
+//! Routes each query to its provider on the hub, or to the agent of its member.
+
+use std::sync::Arc;
+
+use analysis_provider::{Provider as _, run_calls};
+use crds::{Check, CheckSpec, QueryResult};
+use futures::FutureExt as _;
+use rollout_core::{MeasurementRequest, Query, QueryTarget};
+use store::Store;
+
+use super::members::AgentQueries;
+use super::{EvalTimes, MemberQueries, SourceQuery, Sources};
+use crate::cache::Caches;
+use crate::common::metrics::Metrics;
+
+/// What a measurement round reads, queries and writes. Shared by the tasks of all rounds.
+pub(crate) struct Measurer {
+    /// Snapshots of the caches determine which measurements are due.
+    pub caches: Arc<Caches>,
+    pub store: Store,
+    pub metrics: Arc<Metrics>,
+    pub sources: Arc<Sources>,
+    pub member_queries: Arc<MemberQueries>,
+}
+
+/// Returns one result for each query of each request. All requests have the same evaluation time.
+pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<QueryResult>> {
+    let at = requests.first().map_or(0, |request| request.at);
+    let (mut for_agents, mut for_sources, mut checks) = (Vec::new(), Vec::new(), Vec::new());
+    for query in requests.iter().flat_map(|request| &request.queries) {
+        match (&query.target, &query.check) {
+            (QueryTarget::Member(member), _) => for_agents.push((member.as_str(), query)),
+            (QueryTarget::Source(source), None) => {
+                for_sources.push(SourceQuery { source, query, times: EvalTimes::At(at) });
+            }
+            (QueryTarget::Source(_), Some(check)) => checks.push(async move { run_check(check) }.boxed()),
+        }
+    }
+    let agents = AgentQueries {
+        caches: &measurer.caches,
+        pending: &measurer.member_queries,
+        metrics: &measurer.metrics.queries,
+    };
+    let results =
+        tokio::join!(agents.run(&for_agents, at), measurer.sources.start_all(&for_sources), run_calls(checks));
+    let [mut from_agents, mut from_sources, mut from_checks] = <[_; 3]>::from(results).map(Vec::into_iter);
+    let mut next_result = |query: &Query| match (&query.target, &query.check) {
+        (QueryTarget::Member(_), _) => from_agents.next(),
+        (QueryTarget::Source(_), None) => from_sources.next(),
+        (QueryTarget::Source(_), Some(_)) => from_checks.next(),
+    };
+    requests.iter().map(|request| request.queries.iter().filter_map(&mut next_result).collect()).collect()
+}
+
+fn run_check(check: &Check) -> QueryResult {
+    match check.spec {
+        CheckSpec::Job(_) => QueryResult::Failed("only an agent can run a Job".to_owned()),
+    }
+}
