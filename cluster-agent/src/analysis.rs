@@ -8,9 +8,14 @@ use std::time::Duration;
 use analysis_provider::{Provider as _, run_calls};
 use crds::{Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
 use futures::FutureExt as _;
+use kube::Client;
 use prometheus_query::with_causes;
 use tokio::sync::Semaphore;
+use tracing::Instrument as _;
 
+use crate::apply::Applier;
+use crate::apply::policy::Policy;
+use crate::cluster::limits;
 use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
 use prometheus::{MemberPrometheus, MetricQuery, PrometheusProvider};
@@ -25,10 +30,12 @@ const MAX_CONCURRENT_BATCHES: usize = 16;
 const MAX_QUERIES: usize = 64;
 
 /// Runs member queries from the hub.
-#[derive(Debug)]
 pub struct QueryRunner {
     member: String,
     hub: Arc<HubClient>,
+    /// The client for the member's API server, which verifies the cluster ID before each write.
+    client: Client,
+    policy: Policy,
     prometheus: Option<PrometheusProvider>,
     permits: Arc<Semaphore>,
     metrics: Arc<Metrics>,
@@ -36,9 +43,17 @@ pub struct QueryRunner {
 
 impl QueryRunner {
     /// Creates a runner. Without `prometheus`, every metric query fails with a message that none is configured.
-    pub fn new(member: &str, hub: Arc<HubClient>, prometheus: Option<MemberPrometheus>, metrics: Arc<Metrics>) -> Self {
+    pub fn new(member: &str, hub: Arc<HubClient>, prometheus: Option<MemberPrometheus>, applier: &Applier) -> Self {
         let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_BATCHES));
-        Self { member: member.to_owned(), hub, prometheus: prometheus.map(PrometheusProvider::new), permits, metrics }
+        Self {
+            member: member.to_owned(),
+            hub,
+            client: applier.client.clone(),
+            policy: applier.policy.clone(),
+            prometheus: prometheus.map(PrometheusProvider::new),
+            permits,
+            metrics: Arc::clone(&applier.metrics),
+        }
     }
 
     /// Returns true if a Prometheus is configured.
@@ -58,7 +73,7 @@ impl QueryRunner {
             );
         };
         let runner = Arc::clone(self);
-        tokio::spawn(async move {
+        let task = async move {
             let _permit = permit;
             let MemberQuery { id, at_millis, timeout_millis, queries } = batch;
             let timeout = Duration::from_millis(timeout_millis);
@@ -72,7 +87,8 @@ impl QueryRunner {
                     tracing::warn!(error = with_causes(&error), "failed to send query results to the hub");
                 }
             }
-        });
+        };
+        tokio::spawn(limits::hold_buffers(task).in_current_span());
     }
 
     async fn run_queries(&self, queries: &[ProviderQuery], at_millis: i64, timeout: Duration) -> Vec<QueryResult> {
@@ -91,13 +107,14 @@ impl QueryRunner {
                 provider.start(&MetricQuery { text, at_millis, timeout }).await
             }
             (ProviderQuery::Metric(_), None) => QueryResult::Failed("the agent has no --prometheus-url".to_owned()),
-            (ProviderQuery::Check(check), _) => run_check(check),
+            (ProviderQuery::Check(check), _) => limits::hold_responses(self.run_check(check, timeout)).await,
         }
     }
-}
 
-fn run_check(check: &Check) -> QueryResult {
-    match check.spec {
-        CheckSpec::Job(_) => QueryResult::Failed("the member chart does not enable analysis Jobs".to_owned()),
+    /// Calls the provider of a check, which must return within `timeout`.
+    async fn run_check(&self, check: &Check, timeout: Duration) -> QueryResult {
+        match check.spec {
+            CheckSpec::Job(_) => QueryResult::Failed("the member chart does not enable analysis Jobs".to_owned()),
+        }
     }
 }

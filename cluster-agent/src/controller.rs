@@ -174,7 +174,7 @@ impl MemberController {
             is_refused: false.into(),
             problems: Arc::clone(&problems),
         };
-        let query_runner = QueryRunner::new(member, Arc::clone(&hub), prometheus, Arc::clone(&metrics));
+        let query_runner = QueryRunner::new(member, Arc::clone(&hub), prometheus, &reconciler.applier);
         let controller = Self {
             member: member.to_owned(),
             client,
