@@ -1,15 +1,18 @@
 //! `history --all` and `history --run`: archived runs and the details of one run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use anyhow::{Result, anyhow};
-use crds::{HistoryGaps, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord};
+use crds::{HistoryGaps, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord, Verdict};
 use jiff::Timestamp;
 
 use crate::arguments::Format;
 use crate::time::{format_age, format_duration, format_relative};
 use crate::{controller, output};
+
+/// The maximum number of results that are listed for a Job or web check.
+const MAX_CHECKS: usize = 10;
 
 /// Column headers of the run table.
 const HEADER: [&str; 7] = ["RUN", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "EXPEDITED-BY", "REASON"];
@@ -155,6 +158,16 @@ fn format_details(details: &RunDetails, now: Timestamp) -> String {
         let range =
             if min_value <= max_value { format!(", range {min_value:.4} to {max_value:.4}") } else { String::new() };
         write_line(&format!("Metric {metric}{suffix}: {} rounds, {failed_rounds} failed{range}", measurements.len()));
+        // Failures, and the latest other result of each member.
+        let checks = measurements.iter().flat_map(|round| &round.checks);
+        let latest: BTreeMap<_, _> =
+            checks.map(|check| ((check.verdict != Verdict::Fail, &check.member), check)).collect();
+        let mut checks: Vec<_> = latest.into_values().collect();
+        checks.sort_by_key(|check| check.verdict == Verdict::Pass);
+        for check in checks.iter().take(MAX_CHECKS) {
+            let cluster = check.member.as_ref().map(|member| format!(" on cluster {member}")).unwrap_or_default();
+            write_line(&format!("  {}{cluster}: {}", check.verdict.as_str(), output::sanitize_line(&check.detail)));
+        }
     }
     text + &format_gaps(gaps, now)
 }

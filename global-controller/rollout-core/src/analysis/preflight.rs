@@ -11,7 +11,7 @@ use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, Prefli
 use crate::model::placeholders::QueryScope;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally};
-use crate::{Gate, GateId, Inputs, MemberPhase, Millis, Query, RolloutState, Run, Sample, SampleKey};
+use crate::{Gate, GateId, Inputs, MemberPhase, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(super) const SERIES: &str = "_preflight";
@@ -178,8 +178,9 @@ impl<'a> Preflight<'a> {
 
     /// Returns the metrics and the queries for a member, or `None` if a placeholder has no value.
     fn queries(&self, member: &str) -> Option<(Vec<PreflightMetric>, Vec<Query>)> {
-        // A comparison repeats the queries of the success rate.
-        let metrics = self.gate.metrics.iter().filter(|metric| !metric.rule.is_comparison());
+        // A comparison repeats the queries of the success rate, and an expedited run has no pause for a Job.
+        let is_skipped = |rule: &Rule| rule.is_comparison() || (rule.runs_once() && self.run.expedited_by.is_some());
+        let metrics = self.gate.metrics.iter().filter(|metric| !is_skipped(&metric.rule));
         let (mut owners, mut queries) = (Vec::new(), Vec::new());
         for metric in metrics {
             let scope = QueryScope {

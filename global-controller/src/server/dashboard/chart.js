@@ -1,11 +1,14 @@
 // Analysis charts: a metric's values on the updated members, its thresholds, and the control group. Each chart has a caption
-// and a table with the same data, for screen readers.
+// and a table with the same data, for screen readers. A Job or web check has no values, so its results are listed instead.
 
-import { absoluteTime, color, element, group, plural, setText, theme, timeOfDay } from "./common.js";
+import { absoluteTime, color, element, group, plural, sentenceCase, setText, theme, timeOfDay } from "./common.js";
 
 const HEIGHT = 180;
 // Maximum number of members listed per row of the table.
 const MAX_MEMBERS = 10;
+// Maximum number of check results listed above the table.
+const MAX_CHECKS = 5;
+const VERDICT_TONES = { Pass: "good", Fail: "bad" };
 
 // Runs longer than this get dates on the time axis, because a time of day could be ambiguous.
 const LONG_RUN_MILLIS = 20 * 60 * 60 * 1000;
@@ -54,10 +57,26 @@ function newPanel(name) {
   plot.setAttribute("role", "img");
   const details = element("details");
   details.append(element("summary", "", "Show table"));
-  const panel = { name, caption, plot, details, chart: null, root: group("figure", "chart", caption, plot, details) };
+  const checks = element("ul", "checks");
+  const panel = { name, caption, plot, checks, details, chart: null, root: group("figure", "chart", caption, plot, checks, details) };
   panel.root.dataset.metric = name;
   details.addEventListener("toggle", () => fillTable(panel));
   return panel;
+}
+
+const describeCheck = ({ member, detail }) => (member ? `${member}: ${detail}` : detail);
+
+// Lists the failures, and then the latest other result of each member.
+function fillChecks({ name, points, caption, checks }) {
+  const total = (field) => points.reduce((sum, point) => sum + point[field], 0);
+  setText(caption, `${name}: ${total("passed")} passed, ${total("failed")} failed, ${total("unknown")} inconclusive.`);
+  const rank = ({ verdict }) => ({ Fail: 0, Pass: 2 })[verdict] ?? 1;
+  const latest = new Map(points.flatMap((point) => point.checks ?? []).map((check) => [`${check.member} ${check.verdict === "Fail"}`, check]));
+  const results = [...latest.values()].sort((left, right) => rank(left) - rank(right)).slice(0, MAX_CHECKS);
+  checks.replaceChildren(...results.map((check) => {
+    const verdict = element("b", `tone-${VERDICT_TONES[check.verdict] ?? "neutral"}`, sentenceCase(check.verdict));
+    return group("li", "", verdict, ` ${describeCheck(check)}`);
+  }));
 }
 
 function fillPanel(panel) {
@@ -68,6 +87,9 @@ function fillPanel(panel) {
   const latest = `${last.spread ? `latest ${formatValue(last.spread[1], last.isShare)}` : "no data in the latest measurement"}${thresholdText(last)}${control}`;
   setText(panel.caption, `${name}: ${latest}. ${plural(points.length, "measurement")}${failed ? `, ${failed} failed` : ""}.`);
   panel.plot.setAttribute("aria-label", panel.caption.textContent);
+  panel.plot.hidden = points.every((point) => point.checks);
+  panel.checks.hidden = !panel.plot.hidden;
+  if (panel.plot.hidden) fillChecks(panel);
   fillTable(panel);
   draw(panel);
 }
@@ -81,7 +103,7 @@ function draw(panel) {
   const { plot, points, steps, span } = panel;
   panel.chart?.destroy();
   panel.chart = null;
-  // The run page is hidden.
+  // The run page is hidden, or the metric has no values.
   if (plot.clientWidth === 0) return;
   const { isShare } = points[0];
   const column = (read, [first, last] = [null, null]) => [first, ...points.map((point) => read(point) ?? null), last];
@@ -153,7 +175,8 @@ function markSteps(chart, steps, stroke) {
 }
 
 function table(name, points) {
-  const head = ["Time", "Passed", "Failed", "Unknown", "Lowest", "Median", "Highest", "Clusters"];
+  const values = points.every((point) => point.checks) ? [] : ["Lowest", "Median", "Highest"];
+  const head = ["Time", "Passed", "Failed", "Unknown", ...values, "Clusters"];
   const cells = (tag, texts) => group("tr", "", ...texts.map((text) => element(tag, "", String(text))));
   const listMembers = ({ members = {}, isShare, atLeast, atMost }) => {
     // Worst first: the furthest beyond a threshold, or else the closest to one.
@@ -164,7 +187,8 @@ function table(name, points) {
   };
   const rows = points.map((point) => cells("td", [
     absoluteTime(point.at), point.passed, point.failed, point.unknown,
-    ...[0, 1, 2].map((index) => formatValue(point.spread?.[index], point.isShare)), listMembers(point),
+    ...values.map((_, index) => formatValue(point.spread?.[index], point.isShare)),
+    point.checks?.map(describeCheck).join("; ") ?? listMembers(point),
   ]));
   const node = group("table", "", element("caption", "visually-hidden", `Measurements of ${name}`), group("thead", "", cells("th", head)), group("tbody", "", ...rows));
   const scroll = group("div", "scroll", node);

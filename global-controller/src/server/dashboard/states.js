@@ -106,7 +106,7 @@ const WAITING_TITLES = {
   GateNoData: "Gate has no data",
   GateUnconfigured: "No metric source configured",
   PlaceholderUnresolved: "A variable or query placeholder has no value",
-  QueryRejected: "Query rejected in the preflight",
+  QueryRejected: "Metric rejected in the preflight",
   SourceUnreachable: "Source unreachable in the preflight",
   ControlGroupDegraded: "Control group degraded",
   Decision: "Waiting for the controller",

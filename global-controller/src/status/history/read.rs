@@ -299,6 +299,7 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
                 if count > MAX_ROUNDS.1 {
                     for measured in round.metrics.values_mut() {
                         measured.members.clear();
+                        measured.checks.truncate(1);
                     }
                 }
                 rounds.entry(round.at).or_insert(round);
@@ -307,13 +308,19 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
     }
     let stride = rounds.len().div_ceil(MAX_ROUNDS.1).max(1);
     // Always include the last round and the latest failed rounds, which are what users are looking for.
-    let failed_times: BTreeSet<Millis> =
+    let mut kept_times: BTreeSet<Millis> =
         rounds.values().rev().filter(|round| round.has_failure()).take(MAX_ROUNDS.1).map(|round| round.at).collect();
+    // A Job has only a few rounds in each step, which the sampling could skip.
+    let series = rounds.values().flat_map(|round| {
+        let checks = round.metrics.iter().filter(|(_, measured)| !measured.checks.is_empty());
+        checks.map(|(metric, _)| ((&round.stage, round.step, metric), round.at))
+    });
+    kept_times.extend(series.collect::<BTreeMap<_, _>>().into_values().take(MAX_ROUNDS.1));
     let last = rounds.len().saturating_sub(1);
     let sampled = rounds
         .into_values()
         .enumerate()
-        .filter(|(index, round)| (last - index).is_multiple_of(stride) || failed_times.contains(&round.at));
+        .filter(|(index, round)| (last - index).is_multiple_of(stride) || kept_times.contains(&round.at));
     Ok(sampled.map(|(_, round)| round).collect())
 }
 

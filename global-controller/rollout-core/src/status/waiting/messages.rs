@@ -280,7 +280,7 @@ fn format_preflight(finding: Finding, text: &str) -> String {
             "Source unreachable in the preflight {text}. Only clusters whose workload is absent or unhealthy are updated. Restore the source, or correct spec.analysis; the run then continues."
         ),
         Finding::QueryRejected => format!(
-            "Query rejected in the preflight {text}. Correct the query, or the source's address or credentials; the run then continues."
+            "Metric rejected in the preflight {text}. Correct the metric, or the settings of its source or cluster; the run then continues."
         ),
         Finding::PlaceholderUnresolved => format!("Unresolved placeholder {text}"),
     }
@@ -429,7 +429,7 @@ fn format_gate(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {
         ),
         Some(Verdict::Inconclusive) => {
             format!(
-                "Gate inconclusive after the pause: {text}. Measurements continue. If this persists, check the metric source and the query."
+                "Gate inconclusive after the pause: {text}. Measurements continue. If this persists, check the metric and its source."
             )
         }
         Some(Verdict::NoData) => {

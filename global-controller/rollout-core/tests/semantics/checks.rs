@@ -1,0 +1,208 @@
+//! Checks that run once per pause, the warm-up time, and metrics with their own schedules.
+
+use std::collections::BTreeSet;
+
+use crds::CheckOperation::{self, Cancel, DryRun, Poll, Start};
+use crds::{ActionKind, Check, CheckSpec, GateMode, Phase, QueryResult, Verdict};
+use rollout_core::{QueryTarget, Reachability};
+
+use crate::simulation::Simulation;
+use crate::simulation::metrics::{canaries, single_value, unconfigured};
+use crate::validation::invalid_fields;
+
+const JOB: &str =
+    "{name: smoke, job: {spec: {template: {spec: {containers: [{name: test, args: ['$A {{cluster}}']}]}}}}}";
+
+/// Returns two canaries in a pause of 20s with a Job that is running. The hub has no Prometheus.
+fn with_job(settings: &str) -> Simulation {
+    let mut sim = canaries(20, &format!("{{metrics: [{JOB}], {settings}}}"));
+    sim.gates = unconfigured(GateMode::Hold);
+    respond(&mut sim, &["m1", "m2"], &QueryResult::Running("1 pod".to_owned()));
+    sim.settle();
+    sim
+}
+
+fn finished(verdict: Verdict) -> QueryResult {
+    QueryResult::Finished(verdict, "evidence".to_owned())
+}
+
+fn respond(sim: &mut Simulation, members: &[&str], result: &QueryResult) {
+    for member in members {
+        sim.stub_metric("smoke", Some(member), vec![result.clone()]);
+    }
+}
+
+fn due_calls(sim: &Simulation) -> impl Iterator<Item = Check> + use<> {
+    let queries = sim.due_measurements().requests.into_iter().flat_map(|request| request.queries);
+    queries.filter(|query| query.target == QueryTarget::Member("m1".to_owned())).filter_map(|query| Some(*query.check?))
+}
+
+/// Runs the simulation and returns the calls to the agent of m1.
+fn calls(sim: &mut Simulation, seconds: i64) -> Vec<Check> {
+    let mut calls = Vec::new();
+    for _ in 0..seconds {
+        sim.advance(1);
+        calls.extend(due_calls(sim));
+        sim.measure();
+        sim.settle();
+    }
+    calls
+}
+
+/// Like `calls`, but returns only the operations, with consecutive polls as one.
+fn operations(sim: &mut Simulation, seconds: i64) -> Vec<CheckOperation> {
+    let mut operations: Vec<_> = calls(sim, seconds).iter().map(|call| call.operation).collect();
+    operations.dedup_by(|next, previous| (*next, *previous) == (Poll, Poll));
+    operations
+}
+
+#[test]
+fn rule_67_pause_waits_for_every_job_and_starts_each_once() {
+    let mut sim = with_job("background: true, minSamples: 3, interval: 5");
+    assert_eq!(operations(&mut sim, 40), [Start, Poll]);
+    assert_eq!(sim.reason(), "Measurement");
+    assert!(sim.message().contains("metric smoke is running on cluster m1"), "{}", sim.message());
+    sim.start_term();
+    respond(&mut sim, &["m1"], &finished(Verdict::Pass));
+    assert_eq!(calls(&mut sim, 120).len(), 1, "a finished Job is not polled again");
+    assert_eq!(sim.applied_members().len(), 2);
+    respond(&mut sim, &["m2"], &finished(Verdict::Pass));
+    assert_eq!(operations(&mut sim, 60), [Cancel]);
+    assert_eq!((sim.reason(), sim.due_measurements().next_at), ("done", None));
+}
+
+#[test]
+fn rule_67_only_an_unconfirmed_start_is_repeated() {
+    let (mut sim, outage) = (with_job("onNoData: Rollback"), QueryResult::Unavailable("no response".to_owned()));
+    respond(&mut sim, &["m1"], &outage);
+    let starts = calls(&mut sim, 30);
+    assert!(starts.len() > 1 && starts.iter().all(|call| call.operation == Start && *call == starts[0]));
+    assert!(
+        matches!(&starts[0].spec, CheckSpec::Job(job) if job.spec.contains("$A m1") && job.metadata.namespace == "shop")
+    );
+    respond(&mut sim, &["m1"], &QueryResult::Running(String::new()));
+    assert_eq!(operations(&mut sim, 30), [Start, Poll]);
+    for result in [outage, single_value(1.0).remove(0)] {
+        respond(&mut sim, &["m1"], &result);
+        assert_eq!(operations(&mut sim, 60), [Poll]);
+        assert_eq!(sim.reason(), "GateInconclusive");
+    }
+}
+
+#[test]
+fn rule_67_failed_job_rolls_back_and_other_jobs_are_canceled_when_reachable() {
+    let mut sim = with_job("failureLimit: 3");
+    sim.run_for(2);
+    sim.set_unreachable("m1");
+    respond(&mut sim, &["m2"], &finished(Verdict::Fail));
+    assert_eq!(operations(&mut sim, 10), []);
+    assert_eq!(sim.phase(), Phase::RolledBack);
+    sim.set_reachability("m1", Reachability::Reachable);
+    respond(&mut sim, &["m1"], &QueryResult::Unavailable("no response".to_owned()));
+    assert_eq!(operations(&mut sim, 15), [Cancel, Cancel]);
+    respond(&mut sim, &["m1"], &QueryResult::DONE);
+    assert_eq!(operations(&mut sim, 30), [Cancel]);
+}
+
+#[test]
+fn rule_67_inconclusive_job_holds_at_once_and_runs_again_after_a_retry() {
+    let mut sim = with_job("onNoData: Rollback");
+    respond(&mut sim, &["m1"], &finished(Verdict::Inconclusive));
+    let first = calls(&mut sim, 5);
+    assert_eq!((sim.reason(), sim.phase()), ("GateInconclusive", Phase::Holding));
+    assert_eq!(operations(&mut sim, 60), []);
+    respond(&mut sim, &["m1", "m2"], &finished(Verdict::Pass));
+    sim.submit_action(ActionKind::Retry);
+    sim.settle();
+    let second: Vec<_> = calls(&mut sim, 30).into_iter().map(|call| (call.operation, call.id == first[0].id)).collect();
+    assert_eq!(second, [(Cancel, true), (Start, false), (Cancel, false)]);
+    assert_eq!(sim.reason(), "done");
+}
+
+#[test]
+fn rule_67_job_runs_in_each_pause_and_the_soak_but_not_in_the_rollback_window() {
+    let mut sim = with_job("");
+    sim.edit(|spec| (spec.soak_seconds, spec.rollback) = (Some(10), Some("{window: 1h}".to_owned())));
+    respond(&mut sim, &["m1", "m2", "m3", "m4"], &finished(Verdict::Pass));
+    assert_eq!(operations(&mut sim, 120), [Start, Cancel, Start, Cancel]);
+    assert_eq!(sim.phase(), Phase::Succeeded);
+}
+
+#[test]
+fn rule_67_job_is_canceled_when_the_analysis_drops_it() {
+    let mut sim = with_job("");
+    sim.run_for(3);
+    sim.edit(|spec| spec.analysis = Some("{alerts: {match: {severity: critical}}}".to_owned()));
+    sim.settle();
+    assert_eq!(sim.due_measurements().obsolete, []);
+    assert_eq!(operations(&mut sim, 5), [Cancel]);
+    assert_eq!(sim.due_measurements().obsolete.len(), 2);
+}
+
+#[test]
+fn rule_26_preflight_only_dry_runs_a_job() {
+    let mut sim = canaries(20, &format!("{{successRate: {{}}, metrics: [{JOB}]}}"));
+    sim.stub_preflight("m1", QueryResult::Failed("Jobs are not enabled".to_owned()));
+    sim.settle();
+    assert_eq!(operations(&mut sim, 6), [DryRun]);
+    assert_eq!((sim.reason(), sim.applied_members()), ("QueryRejected", BTreeSet::new()));
+}
+
+#[test]
+fn rule_67_job_cannot_leave_the_namespaces_of_the_payload() {
+    let in_namespace = |namespace: &str| {
+        format!("{{metrics: [{}]}}", JOB.replace("job: {", &format!("job: {{metadata: {{namespace: '{namespace}'}}, ")))
+    };
+    assert_eq!(invalid_fields(|spec| spec.analysis = Some(in_namespace("bank"))), ["spec.analysis.metrics[smoke]"]);
+    let mut sim = canaries(20, &in_namespace("{{workload}}"));
+    assert_eq!(operations(&mut sim, 10), []);
+    assert_eq!((sim.reason(), sim.applied_members()), ("PlaceholderUnresolved", BTreeSet::new()));
+
+    // The run continues with the analysis of a spec whose author needs no permission in its namespace.
+    let mut sim = with_job("initialDelay: 5");
+    sim.edit(|spec| spec.image = None);
+    assert_eq!(operations(&mut sim, 10), []);
+}
+
+#[test]
+fn job_without_a_pause_is_invalid() {
+    assert!(canaries(0, &format!("{{metrics: [{JOB}]}}")).rollout().is_err());
+}
+
+#[test]
+fn rule_23_initial_delay_outlasts_a_shorter_pause() {
+    let mut sim = with_job("initialDelay: 1m");
+    respond(&mut sim, &["m1", "m2"], &finished(Verdict::Pass));
+    assert_eq!((operations(&mut sim, 59), sim.reason()), (vec![], "Measurement"));
+    assert_eq!((operations(&mut sim, 1), sim.reason()), (vec![Start], "done"));
+}
+
+#[test]
+fn rule_23_errors_during_the_initial_delay_do_not_count() {
+    for compare in ["", "compare: {with: NotYetUpdated, maxDrop: 1%}"] {
+        for (later_failure_rate, phase) in [(0.0, Phase::Succeeded), (0.1, Phase::RolledBack)] {
+            let mut sim = canaries(
+                60,
+                &format!("{{initialDelay: 30, interval: 10, background: {}, {compare}}}", compare.is_empty()),
+            );
+            sim.start_traffic(&["m3", "m4"], 100.0, 0.0);
+            sim.start_traffic(&["m1", "m2"], 100.0, 0.5);
+            sim.run_for(30);
+            sim.start_traffic(&["m1", "m2"], 100.0, later_failure_rate);
+            sim.run_for(30);
+            assert_eq!(sim.phase(), phase, "{compare}: {}", sim.message());
+        }
+    }
+}
+
+#[test]
+fn rule_23_metric_overrides_the_schedule_of_the_analysis() {
+    let metric =
+        "{name: load, query: 'rate(a[2m])', condition: value < 1, initialDelay: 2m, interval: 5, failureLimit: 2}";
+    let mut sim = canaries(60, &format!("{{successRate: {{}}, metrics: [{metric}]}}"));
+    sim.stub_metric("load", None, single_value(2.0));
+    sim.run_for(134);
+    assert_eq!(sim.reason(), "GateInconclusive");
+    sim.run_for(1);
+    assert_eq!(sim.phase(), Phase::RolledBack);
+}
