@@ -32,7 +32,7 @@ pub use hub_client::KubeconfigError;
 pub(crate) use hub_client::{hub_client, hub_config};
 pub use prometheus::SourceConfig;
 pub use registries::{Registries, RegistryConfig};
-pub use server::{Credentials, Headers, Server, ServerTls, Username};
+pub use server::{Credentials, HeaderSource, Headers, OAuth2, SecretSource, Server, ServerTls, Username};
 
 /// The namespace that the charts install into, and the default namespace of the epoch `ConfigMap`.
 const DEFAULT_NAMESPACE: &str = "rollout-system";

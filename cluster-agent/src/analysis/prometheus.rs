@@ -75,7 +75,8 @@ impl<'q> Provider<MetricQuery<'q>> for PrometheusProvider {
         };
         let times = EvalTimes::At(query.at_millis);
         let request = QueryRequest { query: query.text, times };
-        let (reply, health) = send_query(client, &self.config.url, token, request, query.timeout).await;
+        let headers = token.into_iter().map(|token| (reqwest::header::AUTHORIZATION, token)).collect();
+        let (reply, health) = send_query(client, &self.config.url, headers, request, query.timeout).await;
         // An instant query has exactly one result.
         let response = reply.split_by_time(times).pop().unwrap_or(QueryOutput::Failed(QueryFailure::Timeout));
         if health != ServerHealth::Healthy {

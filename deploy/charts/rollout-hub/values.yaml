@@ -78,16 +78,16 @@ gates:
 
 prometheus:
   # Prometheus servers for metric analysis. Each has a `name` and an `address`, and optionally `tls`, `bearerTokenFile`,
-  # `basicAuth`, `secretRef`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent`, `namespaces` and `queryLanguage`
-  # (`PromQL`, `MetricsQL` or `Other`). Reloaded without a restart.
+  # `basicAuth`, `secretRef`, `oauth2`, `headers`, `timeoutSeconds`, `retries`, `maxConcurrent`, `namespaces` and
+  # `queryLanguage` (`PromQL`, `MetricsQL` or `Other`). Reloaded without a restart.
   sources: []
-  # Secret to mount at `/etc/global-controller/prometheus`, for `bearerTokenFile`, `basicAuth` and `tls`.
+  # Secret to mount at `/etc/global-controller/prometheus`, for credential and certificate files.
   filesSecretName: ""
 
 alerts:
   # Alertmanagers that receive alerts for failed gates, rollbacks and waiting rollouts. Each has an `address`, and
-  # optionally `tls`, `bearerTokenFile`, `basicAuth`, `secretRef`, `headers` and `timeoutSeconds`. Every Alertmanager
-  # receives every alert. Reloaded without a restart.
+  # optionally `tls`, `bearerTokenFile`, `basicAuth`, `secretRef`, `oauth2`, `headers` and `timeoutSeconds`. Every
+  # Alertmanager receives every alert. Reloaded without a restart.
   alertmanagers: []
   # External URL of the dashboard, for the link in each alert.
   externalUrl: ""
@@ -98,7 +98,7 @@ alerts:
   # Bearer token of the webhook receiver through which Alertmanager sends alerts to gates:
   # `{secretRef: {name: NAME, key: KEY}}` or `{bearerTokenFile: PATH}`. If empty, the receiver is disabled.
   webhook: {}
-  # Secret to mount at `/etc/global-controller/alerts`, for `bearerTokenFile`, `basicAuth` and `tls`.
+  # Secret to mount at `/etc/global-controller/alerts`, for credential and certificate files.
   filesSecretName: ""
 
 # OCI repositories from which rollouts may use `spec.artifact`. If empty, none are allowed. Each entry has a `url` such as
@@ -327,3 +327,6 @@ extraVolumes: []
 extraVolumeMounts: []
 # Additional arguments for the controller.
 extraArgs: []
+# Additional containers for the controller's pods, such as a proxy that signs requests to a cloud service. They can mount
+# `extraVolumes`, and default to no capabilities and no privilege escalation. They share the controller's ServiceAccount.
+extraContainers: []

@@ -11,7 +11,7 @@ use crate::analysis::{Labels, QueryMetrics, QueryOutput, Sources};
 use crate::cli::store::{CONFIG_ENV, ID_ENV, read_config};
 use crate::common::clock;
 use crate::config::remote::Secrets;
-use crate::config::{Credentials, SourceConfig, hub_client};
+use crate::config::{Credentials, SecretSource, SourceConfig, hub_client};
 
 /// Overall query timeout, including retries. Kept short because the command is interactive.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -32,15 +32,26 @@ pub struct Arguments {
     query: String,
 }
 
+/// Returns whether the source needs a connection to the hub for its credentials.
+fn reads_secrets(source: &SourceConfig) -> bool {
+    let client_secret = match &source.credentials {
+        Credentials::Secret { .. } => return true,
+        Credentials::OAuth2(oauth2) => Some(&oauth2.client_secret),
+        Credentials::None | Credentials::BearerFile(_) | Credentials::Basic { .. } => None,
+    };
+    source.headers.secret_sources().chain(client_secret).any(|value| matches!(value, SecretSource::SecretRef { .. }))
+}
+
 /// Runs the query and prints one line per series. Returns an error if the query fails.
 pub async fn run(arguments: Arguments) -> Result<()> {
     let Arguments { config: path, id, source, query } = arguments;
     let config = read_config(&path, id.as_deref())?;
     let source = find_source(&config.settings.sources, source.as_deref())?;
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let secrets = match source.credentials {
-        Credentials::Secret { .. } => Secrets::new(hub_client(&config).await?, &config.hub.namespace),
-        _ => Secrets::none(),
+    let secrets = if reads_secrets(source) {
+        Secrets::new(hub_client(&config).await?, &config.hub.namespace)
+    } else {
+        Secrets::none()
     };
     let sources = Sources::new(std::slice::from_ref(source), secrets, QueryMetrics::default());
     match sources.query(&source.name, &query, clock::now_millis(), Instant::now() + TIMEOUT).await {

@@ -9,7 +9,8 @@ use serde::Deserialize;
 
 use super::Problems;
 use super::server::{
-    BasicSection, Credentials, SecretSection, Server, ServerFields, TlsSection, check_credentials, check_range,
+    BasicSection, Credentials, Headers, OAuth2Section, SecretSection, Server, ServerFields, TlsSection,
+    check_credentials, check_range,
 };
 
 /// Maximum number of receivers. Each has its own task, and a highly available Alertmanager counts as three.
@@ -87,8 +88,9 @@ struct ReceiverSection {
     bearer_token_file: Option<PathBuf>,
     basic_auth: Option<BasicSection>,
     secret_ref: Option<SecretSection>,
+    oauth2: Option<OAuth2Section>,
     #[serde(default)]
-    headers: BTreeMap<String, String>,
+    headers: Headers,
     #[serde(default = "default_timeout")]
     timeout_seconds: u64,
 }
@@ -147,9 +149,10 @@ fn check_receivers(sections: Vec<ReceiverSection>, path: &str, problems: &mut Pr
 }
 
 fn check_receiver(section: ReceiverSection, path: &str, problems: &mut Problems) -> ReceiverConfig {
-    let ReceiverSection { address, tls, bearer_token_file, basic_auth, secret_ref, headers, timeout_seconds } = section;
+    let ReceiverSection { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers, timeout_seconds } =
+        section;
     check_range(timeout_seconds, 1, 60, &format!("{path}.timeoutSeconds"), problems);
-    let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
+    let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers };
     ReceiverConfig { server: fields.validate(path, problems), timeout: Duration::from_secs(timeout_seconds) }
 }
 

@@ -1,6 +1,6 @@
 //! The `prometheus` section of the configuration.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use serde::Deserialize;
 
 use super::Problems;
 use super::server::{
-    BasicSection, Credentials, Headers, SecretSection, Server, ServerFields, ServerTls, TlsSection, check_range,
+    BasicSection, Credentials, Headers, OAuth2Section, SecretSection, Server, ServerFields, ServerTls, TlsSection,
+    check_range,
 };
 
 /// Maximum number of servers. Each has its own connections and metrics, and a typical fleet has only a few.
@@ -76,8 +77,9 @@ struct SourceSection {
     bearer_token_file: Option<PathBuf>,
     basic_auth: Option<BasicSection>,
     secret_ref: Option<SecretSection>,
+    oauth2: Option<OAuth2Section>,
     #[serde(default)]
-    headers: BTreeMap<String, String>,
+    headers: Headers,
     #[serde(default = "default_timeout")]
     timeout_seconds: u64,
     #[serde(default = "default_retries")]
@@ -126,6 +128,7 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
         bearer_token_file,
         basic_auth,
         secret_ref,
+        oauth2,
         headers,
         timeout_seconds,
         retries,
@@ -135,7 +138,7 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
     problems.require(is_dns_label(&name), &format!("{path}.name"), || {
         format!("'{name}' must be a DNS label: at most {MAX_NAME_BYTES} characters from a-z, 0-9 and '-'")
     });
-    let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, headers };
+    let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers };
     let (address, Server { tls, credentials, headers, .. }) = check_server(fields, path, problems);
     check_range(timeout_seconds, 1, 60, &format!("{path}.timeoutSeconds"), problems);
     check_range(u64::from(retries), 0, 5, &format!("{path}.retries"), problems);
@@ -159,13 +162,12 @@ fn check_source(source: SourceSection, path: &str, problems: &mut Problems) -> O
 
 /// Validates the connection settings. The address may have more forms than that of other servers.
 fn check_server(fields: ServerFields, path: &str, problems: &mut Problems) -> (Option<Address>, Server) {
-    let has_credentials =
-        fields.bearer_token_file.is_some() || fields.basic_auth.is_some() || fields.secret_ref.is_some();
-    let (parsed, field) =
-        (Address::parse(&fields.address, has_credentials || fields.tls.is_some()), format!("{path}.address"));
+    let has_credentials = fields.count_authorizations() > 0;
+    let prefers_https = has_credentials || fields.tls.is_some() || fields.headers.secret_sources().next().is_some();
+    let (parsed, field) = (Address::parse(&fields.address, prefers_https), format!("{path}.address"));
     let address = parsed.map_err(|error| problems.require(false, &field, || error.to_string())).ok();
     problems.require(!(has_credentials && address.as_ref().is_some_and(Address::has_credentials)), &field, || {
-        "must not contain a user name or password if bearerTokenFile, basicAuth or secretRef is set".to_owned()
+        "must not contain a user name or password if the source has other credentials".to_owned()
     });
     // The stand-in lets the other fields be checked without a second problem about the address.
     let base_url = address.as_ref().map_or_else(|| "https://invalid".to_owned(), Address::to_string);
@@ -230,7 +232,7 @@ mod tests {
 - {name: A, address: 'ftp://a', timeoutSeconds: 61, retries: 6, maxConcurrent: 0}
 - {name: b, address: 'a/api/v1/write', bearerTokenFile: /t, secretRef: {name: s, key: k}}
 - {name: b, address: 'http://me@a?x=1', tls: {certFile: /c}, basicAuth: {passwordFile: /p}}
-- {name: c, address: 'https://a', headers: {Authorization: x, 'a b': '{{cluster}}', fine: \"a\\nb\"}, secretRef: {name: '', key: k}}
+- {name: c, address: 'https://a', headers: {Cookie: x, 'a b': '{{cluster}}', fine: \"a\\nb\"}, secretRef: {name: '', key: k}}
 ",
         );
         for expected in [
@@ -246,7 +248,7 @@ mod tests {
             "prometheus.sources[2].tls: requires an https address",
             "prometheus.sources[2].tls: certFile and keyFile must be set together",
             "prometheus.sources[2].basicAuth: must have either username",
-            "prometheus.sources[3].headers: 'Authorization' cannot be set here",
+            "prometheus.sources[3].headers: 'Cookie' cannot be set here",
             "prometheus.sources[3].headers: 'a b' is not a valid header name",
             "prometheus.sources[3].headers: the value of 'a b' contains a placeholder",
             "prometheus.sources[3].headers: the value of 'fine'",
@@ -254,6 +256,33 @@ mod tests {
         ] {
             assert!(problems.contains(expected), "expected '{expected}' in {problems}");
         }
+    }
+
+    #[test]
+    fn invalid_oauth2_and_secret_headers_are_reported() {
+        let (_, problems) = parse(
+            "sources:
+- {name: a, address: a, oauth2: {tokenUrl: 'https://me:hunter2@a', clientId: '', endpointParams: {client_secret: hunter2}}}
+- {name: b, address: b, oauth2: {tokenUrl: 'http://a', clientId: a, clientSecretRef: {name: s, key: ''}, tls: {caFile: /c}}}
+- {name: c, address: c, oauth2: {tokenUrl: 'http://a', clientId: a, clientSecretFile: /s}, headers: {authorization: {file: /a}}}
+- {name: d, address: d, headers: {Authorization: hunter2, Host: {file: /a}, X-Key: {secretRef: {name: '', key: k}}}}
+",
+        );
+        for expected in [
+            "[0].oauth2.tokenUrl: must be a URL",
+            "[0].oauth2.clientId: must not be empty",
+            "[0].oauth2.endpointParams: 'client_secret' cannot be set here",
+            "[0].oauth2: must have either clientSecretFile or clientSecretRef",
+            "[1].oauth2.tls: requires an https tokenUrl",
+            "[1].oauth2.clientSecretRef: name and key must be set",
+            "[2]: must set at most one of",
+            "[3].headers: 'Authorization' cannot be set here as plain text",
+            "[3].headers: 'Host' cannot be set here",
+            "[3].headers.X-Key.secretRef: name and key must be set",
+        ] {
+            assert!(problems.contains(expected), "expected '{expected}' in {problems}");
+        }
+        assert!(!problems.contains("hunter2"), "{problems}");
     }
 
     #[test]

@@ -11,12 +11,11 @@ use super::Problems;
 
 /// Maximum number of extra headers, such as a tenant ID or proxy tags.
 const MAX_HEADERS: usize = 16;
-/// Headers that cannot be configured. The client sets them itself, or they carry credentials, which have dedicated
-/// fields and must not be in a plaintext file.
-const RESERVED_HEADERS: [HeaderName; 8] = [
-    header::AUTHORIZATION,
+/// Headers that always carry credentials, which must not be in the configuration itself.
+const CREDENTIAL_HEADERS: [HeaderName; 2] = [header::AUTHORIZATION, header::COOKIE];
+/// Headers that cannot be configured, because the client sets them itself.
+const RESERVED_HEADERS: [HeaderName; 6] = [
     header::PROXY_AUTHORIZATION,
-    header::COOKIE,
     header::HOST,
     header::CONNECTION,
     header::CONTENT_LENGTH,
@@ -67,6 +66,50 @@ pub enum Credentials {
         /// The key in the Secret's data.
         key: String,
     },
+    /// An access token from an OAuth 2.0 token endpoint.
+    OAuth2(Box<OAuth2>),
+}
+
+/// The settings of the OAuth 2.0 client credentials grant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OAuth2 {
+    /// The URL of the token endpoint (http or https).
+    pub token_url: String,
+    /// The client ID.
+    pub client_id: String,
+    /// The location of the client secret.
+    pub client_secret: SecretSource,
+    /// The scopes to request. May be empty.
+    pub scopes: Vec<String>,
+    /// Additional form parameters of the token request, such as `audience`.
+    pub endpoint_params: BTreeMap<String, String>,
+    /// TLS settings for the token endpoint. Those of the server do not apply to it.
+    pub tls: ServerTls,
+}
+
+/// The location of a confidential value: `{file: PATH}` or `{secretRef: {name: NAME, key: KEY}}`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub enum SecretSource {
+    /// A file that contains the value.
+    File(PathBuf),
+    /// A labeled Secret in the controller's namespace.
+    SecretRef {
+        /// The name of the Secret.
+        name: String,
+        /// The key in the Secret's data.
+        key: String,
+    },
+}
+
+/// The value of a configured header.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(untagged, expecting = "a header value must be a string, or an object with either file or secretRef")]
+pub enum HeaderSource {
+    /// A value that is sent as written.
+    Literal(String),
+    /// A value from a file or a Secret.
+    Secret(SecretSource),
 }
 
 /// The user name for basic authentication.
@@ -79,8 +122,19 @@ pub enum Username {
 }
 
 /// Headers by name. Values may be sensitive and are never printed.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Headers(pub BTreeMap<String, String>);
+#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
+pub struct Headers(pub BTreeMap<String, HeaderSource>);
+
+impl Headers {
+    /// Returns the locations of the values that are not literal.
+    pub(crate) fn secret_sources(&self) -> impl Iterator<Item = &SecretSource> {
+        self.0.values().filter_map(|value| match value {
+            HeaderSource::Literal(_) => None,
+            HeaderSource::Secret(source) => Some(source),
+        })
+    }
+}
 
 impl std::fmt::Debug for Headers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -95,7 +149,22 @@ pub(crate) struct ServerFields {
     pub bearer_token_file: Option<PathBuf>,
     pub basic_auth: Option<BasicSection>,
     pub secret_ref: Option<SecretSection>,
-    pub headers: BTreeMap<String, String>,
+    pub oauth2: Option<OAuth2Section>,
+    pub headers: Headers,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct OAuth2Section {
+    token_url: String,
+    client_id: String,
+    client_secret_file: Option<PathBuf>,
+    client_secret_ref: Option<SecretSection>,
+    #[serde(default)]
+    scopes: Vec<String>,
+    #[serde(default)]
+    endpoint_params: BTreeMap<String, String>,
+    tls: Option<TlsSection>,
 }
 
 #[derive(Default, Deserialize)]
@@ -125,19 +194,74 @@ pub(crate) struct SecretSection {
 }
 
 impl ServerFields {
+    /// Returns the number of fields that set the `Authorization` header.
+    pub(super) fn count_authorizations(&self) -> usize {
+        let fields = [
+            self.bearer_token_file.is_some(),
+            self.basic_auth.is_some(),
+            self.secret_ref.is_some(),
+            self.oauth2.is_some(),
+        ];
+        let headers = self.headers.0.keys().map(|name| name.eq_ignore_ascii_case("authorization"));
+        fields.into_iter().chain(headers).filter(|is_set| *is_set).count()
+    }
+
     /// Validates the fields. `path` is their location in the configuration.
     pub(super) fn validate(self, path: &str, problems: &mut Problems) -> Server {
-        let Self { address, tls, bearer_token_file, basic_auth, secret_ref, headers } = self;
+        let is_ambiguous = self.count_authorizations() > 1;
+        problems.require(!is_ambiguous, path, || {
+            "must set at most one of bearerTokenFile, basicAuth, secretRef, oauth2 and an Authorization header"
+                .to_owned()
+        });
+        let Self { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers } = self;
         let https = check_address(&address, path, problems);
         problems.require(https || tls.is_none(), &format!("{path}.tls"), || "requires an https address".to_owned());
         check_headers(&headers, path, problems);
-        Server {
-            tls: check_tls(tls.unwrap_or_default(), path, problems),
-            credentials: check_credentials(bearer_token_file, basic_auth, secret_ref, path, problems),
-            address,
-            headers: Headers(headers),
-        }
+        let credentials = match oauth2 {
+            _ if is_ambiguous => Credentials::None,
+            Some(section) => check_oauth2(section, &format!("{path}.oauth2"), problems),
+            None => check_credentials(bearer_token_file, basic_auth, secret_ref, path, problems),
+        };
+        Server { tls: check_tls(tls.unwrap_or_default(), path, problems), credentials, address, headers }
     }
+}
+
+fn check_oauth2(section: OAuth2Section, path: &str, problems: &mut Problems) -> Credentials {
+    let OAuth2Section { token_url, client_id, client_secret_file, client_secret_ref, scopes, endpoint_params, tls } =
+        section;
+    // Unlike an address, a token URL may have a query (RFC 6749, section 3.2).
+    let url = Url::parse(&token_url).ok().filter(|url| {
+        matches!(url.scheme(), "http" | "https") && url.username().is_empty() && url.password().is_none()
+    });
+    problems.require(url.is_some(), &format!("{path}.tokenUrl"), || {
+        "must be a URL such as https://sso.example.com/token, without a user name or password".to_owned()
+    });
+    problems.require(tls.is_none() || url.is_none_or(|url| url.scheme() == "https"), &format!("{path}.tls"), || {
+        "requires an https tokenUrl".to_owned()
+    });
+    let tls = check_tls(tls.unwrap_or_default(), path, problems);
+    problems.require(!client_id.is_empty(), &format!("{path}.clientId"), || "must not be empty".to_owned());
+    for (name, field) in [("client_id", "clientId"), ("client_secret", "clientSecretRef"), ("scope", "scopes")] {
+        problems.require(!endpoint_params.contains_key(name), &format!("{path}.endpointParams"), || {
+            format!("'{name}' cannot be set here; use {field}")
+        });
+    }
+    let client_secret = match (client_secret_file, client_secret_ref) {
+        (Some(file), None) => SecretSource::File(file),
+        (None, Some(SecretSection { name, key })) => {
+            check_secret_ref(&name, &key, &format!("{path}.clientSecretRef"), problems);
+            SecretSource::SecretRef { name, key }
+        }
+        _ => {
+            problems.require(false, path, || "must have either clientSecretFile or clientSecretRef".to_owned());
+            return Credentials::None;
+        }
+    };
+    Credentials::OAuth2(Box::new(OAuth2 { token_url, client_id, client_secret, scopes, endpoint_params, tls }))
+}
+
+fn check_secret_ref(name: &str, key: &str, field: &str, problems: &mut Problems) {
+    problems.require(!name.is_empty() && !key.is_empty(), field, || "name and key must be set".to_owned());
 }
 
 /// Validates an address and returns true if it uses https. An invalid address is never echoed in full, because it may
@@ -180,9 +304,7 @@ pub(super) fn check_credentials(
         (Some(file), None, None) => Credentials::BearerFile(file),
         (None, Some(basic), None) => check_basic(basic, path, problems),
         (None, None, Some(SecretSection { name, key })) => {
-            problems.require(!name.is_empty() && !key.is_empty(), &format!("{path}.secretRef"), || {
-                "name and key must be set".to_owned()
-            });
+            check_secret_ref(&name, &key, &format!("{path}.secretRef"), problems);
             Credentials::Secret { name, key }
         }
         _ => {
@@ -209,7 +331,7 @@ fn check_basic(section: BasicSection, path: &str, problems: &mut Problems) -> Cr
     Credentials::Basic { user, password: password_file }
 }
 
-fn check_headers(headers: &BTreeMap<String, String>, path: &str, problems: &mut Problems) {
+fn check_headers(Headers(headers): &Headers, path: &str, problems: &mut Problems) {
     let field = format!("{path}.headers");
     problems.require(headers.len() <= MAX_HEADERS, &field, || {
         format!("{} headers: at most {MAX_HEADERS} are allowed", headers.len())
@@ -217,8 +339,16 @@ fn check_headers(headers: &BTreeMap<String, String>, path: &str, problems: &mut 
     for (name, value) in headers {
         let parsed = HeaderName::try_from(name.as_str());
         problems.require(parsed.is_ok(), &field, || format!("'{name}' is not a valid header name"));
-        problems.require(parsed.is_ok_and(|name| !RESERVED_HEADERS.contains(&name)), &field, || {
-            format!("'{name}' cannot be set here; use the dedicated credential fields")
+        let is_one_of = |names: &[HeaderName]| parsed.as_ref().is_ok_and(|name| names.contains(name));
+        problems.require(!is_one_of(&RESERVED_HEADERS), &field, || {
+            format!("'{name}' cannot be set here; the controller sets it")
+        });
+        if let HeaderSource::Secret(SecretSource::SecretRef { name: secret, key }) = value {
+            check_secret_ref(secret, key, &format!("{field}.{name}.secretRef"), problems);
+        }
+        let HeaderSource::Literal(value) = value else { continue };
+        problems.require(!is_one_of(&CREDENTIAL_HEADERS), &field, || {
+            format!("'{name}' cannot be set here as plain text; use file or secretRef")
         });
         problems.require(HeaderValue::try_from(value.as_str()).is_ok(), &field, || {
             format!("the value of '{name}' is not a valid header value")

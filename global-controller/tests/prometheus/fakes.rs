@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use global_controller::analysis::{QueryFailure, QueryOutput};
+use global_controller::config::HeaderSource;
 use global_controller::{Credentials, Headers, SourceConfig};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -96,7 +97,7 @@ async fn credentials_are_sent_and_a_rejection_is_not_retried() {
         async { (StatusCode::UNAUTHORIZED, "no").into_response() }
     })
     .await;
-    let headers = Headers([("X-Scope-OrgID".to_owned(), "shop".to_owned())].into());
+    let headers = Headers([("X-Scope-OrgID".to_owned(), HeaderSource::Literal("shop".to_owned()))].into());
     let config = SourceConfig { credentials: Credentials::BearerFile(token), headers, retries: 5, ..config(&address) };
     let failure = expect_failure(&sources(config), "1").await;
     assert!(matches!(failure, QueryFailure::Http { status: 401, .. }), "{failure:?}");

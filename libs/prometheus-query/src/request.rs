@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, RequestBuilder};
 
 use crate::address::Address;
@@ -40,7 +40,7 @@ pub struct QueryRequest<'a> {
 pub async fn send_query(
     client: Client,
     address: &Address,
-    authorization: Option<HeaderValue>,
+    headers: HeaderMap,
     request: QueryRequest<'_>,
     time_limit: Duration,
 ) -> AttemptResult {
@@ -61,10 +61,7 @@ pub async fn send_query(
         let post = client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let requests =
             [post.body(form.query().unwrap_or_default().to_owned()), client.get(url.clone()).query(parameters)];
-        let [post, get] = requests.map(|request| match &authorization {
-            Some(value) => request.header(AUTHORIZATION, value),
-            None => request,
-        });
+        let [post, get] = requests.map(|request| request.headers(headers.clone()));
         execute(post, get)
     };
     let mut extended = parameters.clone();

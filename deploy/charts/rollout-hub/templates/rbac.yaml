@@ -93,7 +93,11 @@ rules:
 {{- end }}
 {{- $secrets := list }}
 {{- range concat .Values.prometheus.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) }}
-{{- with .secretRef }}
+{{- $references := list .secretRef (.oauth2 | default dict).clientSecretRef }}
+{{- range .headers }}
+{{- if kindIs "map" . }}{{ $references = append $references .secretRef }}{{ end }}
+{{- end }}
+{{- range compact $references }}
 {{- $secrets = append $secrets .name }}
 {{- end }}
 {{- end }}

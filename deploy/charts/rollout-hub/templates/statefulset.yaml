@@ -163,6 +163,13 @@ containers:
     mountPath: /etc/global-controller/proxy
     readOnly: true
   {{- end }}
+{{- range .Values.extraContainers }}
+{{- $sidecar := deepCopy . }}
+{{- /* One container without these settings would make the pod violate the restricted Pod Security Standard. */}}
+{{- $restricted := dict "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
+{{- include "rollout-hub.fillAbsent" (list $sidecar (dict "securityContext" $restricted)) }}
+- {{ toJson $sidecar }}
+{{- end }}
 volumes:
 - name: config
   configMap:

@@ -6,17 +6,14 @@ use parking_lot::Mutex;
 use prometheus_query::{
     AttemptResult, EvalTimes, QueryFailure, QueryOutput, QueryRequest, QueryResponse, ServerHealth, send_query,
 };
-use reqwest::Client;
-use reqwest::header::HeaderValue;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::circuit_breaker::CircuitBreaker;
 use crate::common::backoff::Backoff;
-use crate::common::logging::with_causes;
 use crate::common::metrics::QueryMetrics;
-use crate::config::SourceConfig;
-use crate::config::remote::{Authorization, Connection, CredentialPurpose, Secrets};
+use crate::config::remote::{Authorized, CredentialPurpose, RequestError, Secrets, ServerClient};
+use crate::config::{Server, SourceConfig};
 
 /// Backoff before the first retry. It doubles for each further retry.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
@@ -24,8 +21,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 /// A Prometheus server that gates may query, called a source in the configuration.
 pub(super) struct Source {
     config: SourceConfig,
-    connection: Connection,
-    authorization: Authorization,
+    client: ServerClient,
     permits: Semaphore,
     breaker: Mutex<CircuitBreaker>,
     /// The last failure that the breaker counted, which explains an open circuit.
@@ -36,9 +32,10 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn new(config: SourceConfig, secrets: Secrets, metrics: QueryMetrics) -> Self {
         metrics.set_circuit_open(&config.name, false);
+        let SourceConfig { address, tls, credentials, headers, .. } = config.clone();
+        let server = Server { address: address.to_string(), tls, credentials, headers };
         Self {
-            connection: Connection::new(&config.address.to_string(), &config.tls, &config.headers),
-            authorization: Authorization::new(config.credentials.clone(), secrets, CredentialPurpose::Prometheus),
+            client: ServerClient::new(&server, secrets, CredentialPurpose::Prometheus),
             permits: Semaphore::new(config.max_concurrent),
             breaker: Mutex::new(CircuitBreaker::new(config.timeout)),
             last_failure: Mutex::default(),
@@ -70,15 +67,15 @@ impl Source {
         let mut last_response = QueryResponse::failed(QueryFailure::CircuitOpen(self.last_failure.lock().clone()));
         let mut backoff = Backoff::new(INITIAL_BACKOFF, Duration::MAX);
         for retries_left in (0..=self.config.retries).rev() {
-            // Check this before the breaker, because a local misconfiguration says nothing about the server.
-            let (client, authorization) = match self.prepare_client().await {
+            // Check this before the breaker, because missing credentials say nothing about the server.
+            let authorized = match await_credentials(self.client.authorize(), deadline).await {
                 Ok(ready) => ready,
                 Err(failure) => return QueryResponse::failed(failure),
             };
             if !self.with_breaker(|breaker| breaker.try_acquire(Instant::now())) {
                 return last_response;
             }
-            let (response, health) = self.attempt(&client, authorization, request, deadline).await;
+            let (response, health) = self.attempt(&authorized, request, deadline).await;
             match health {
                 ServerHealth::Healthy => self.with_breaker(CircuitBreaker::record_success),
                 ServerHealth::Unhealthy => self.record_failure(&response),
@@ -105,34 +102,29 @@ impl Source {
         self.with_breaker(|breaker| breaker.record_failure(Instant::now()));
     }
 
-    async fn prepare_client(&self) -> Result<(Client, Option<HeaderValue>), QueryFailure> {
-        let misconfigured = |error: &(dyn std::error::Error + 'static)| QueryFailure::Misconfigured(with_causes(error));
-        let client = self.connection.client().await.map_err(|error| misconfigured(&error))?;
-        let authorization = self.authorization.header(Instant::now()).await.map_err(|error| misconfigured(&error))?;
-        Ok((client, authorization))
+    /// Sends the query, and repeats it once if the server rejects credentials for which there are newer ones.
+    async fn attempt(&self, authorized: &Authorized, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
+        let outcome = self.send(authorized, request, deadline).await;
+        let QueryResponse::Instant(QueryOutput::Failed(QueryFailure::Http { status, .. })) = outcome.0 else {
+            return outcome;
+        };
+        match await_credentials(self.client.renew_if_rejected(authorized, status), deadline).await {
+            Ok(Some(renewed)) => self.send(&renewed, request, deadline).await,
+            Ok(None) => outcome,
+            Err(failure) => (QueryResponse::failed(failure), outcome.1),
+        }
     }
 
-    async fn attempt(
-        &self,
-        client: &Client,
-        authorization: Option<HeaderValue>,
-        request: QueryRequest<'_>,
-        deadline: Instant,
-    ) -> AttemptResult {
+    async fn send(&self, authorized: &Authorized, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
+        let Authorized { client, headers } = authorized;
         let attempt_timeout = self.config.timeout.min(deadline.saturating_duration_since(Instant::now()));
         let mut outcome =
-            send_query(client.clone(), &self.config.address, authorization, request, attempt_timeout).await;
+            send_query(client.clone(), &self.config.address, headers.clone(), request, attempt_timeout).await;
         if attempt_timeout < self.config.timeout
             && outcome == (QueryResponse::failed(QueryFailure::Timeout), ServerHealth::Unhealthy)
         {
             // The attempt had less than the full timeout, so do not blame the server.
             outcome.1 = ServerHealth::Unknown;
-        }
-        if matches!(
-            outcome.0,
-            QueryResponse::Instant(QueryOutput::Failed(QueryFailure::Http { status: 401 | 403, .. }))
-        ) {
-            self.authorization.invalidate().await;
         }
         outcome
     }
@@ -154,5 +146,17 @@ impl Source {
             }
         }
         result
+    }
+}
+
+async fn await_credentials<T>(
+    loading: impl Future<Output = Result<T, RequestError>>,
+    deadline: Instant,
+) -> Result<T, QueryFailure> {
+    match tokio::time::timeout_at(deadline, loading).await {
+        Ok(Ok(loaded)) => Ok(loaded),
+        Ok(Err(RequestError::Outage(message))) => Err(QueryFailure::Unreachable(message)),
+        Ok(Err(RequestError::Misconfigured(message))) => Err(QueryFailure::Misconfigured(message)),
+        Err(_) => Err(QueryFailure::Unreachable("timed out waiting for credentials".to_owned())),
     }
 }

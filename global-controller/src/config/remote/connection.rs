@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, Identity};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::config::{Headers, ServerTls};
+use crate::config::ServerTls;
 
 /// Interval between checks of the certificate files. The kubelet takes up to a minute to update them.
 const RELOAD_INTERVAL: Duration = Duration::from_mins(1);
@@ -31,7 +30,6 @@ pub(crate) enum Error {
 pub(crate) struct Connection {
     address: String,
     tls: ServerTls,
-    headers: Headers,
     built: Mutex<Option<BuiltClient>>,
 }
 
@@ -49,8 +47,8 @@ struct TlsFiles {
 }
 
 impl Connection {
-    pub(crate) fn new(address: &str, tls: &ServerTls, headers: &Headers) -> Self {
-        Self { address: address.to_owned(), tls: tls.clone(), headers: headers.clone(), built: Mutex::new(None) }
+    pub(crate) fn new(address: &str, tls: &ServerTls) -> Self {
+        Self { address: address.to_owned(), tls: tls.clone(), built: Mutex::new(None) }
     }
 
     /// Returns the client. If changed files are unusable, the old client is kept, because they may be partially
@@ -77,10 +75,7 @@ impl Connection {
     }
 
     fn build(&self, files: &TlsFiles) -> Result<Client, Error> {
-        let mut builder = reqwest::Client::builder()
-            .redirect(Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .default_headers(header_map(&self.headers));
+        let mut builder = reqwest::Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIMEOUT);
         // Without TLS, do not require the system CA bundle to exist.
         let https = self.address.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));
         let ca = files.ca.as_deref().or((!https).then_some(&[]));
@@ -100,16 +95,6 @@ fn keep_old_client(error: &Error, old: BuiltClient, checked_at: Instant) -> Buil
         "failed to reload the certificates for a server; keeping the previous ones"
     );
     BuiltClient { checked_at, ..old }
-}
-
-/// Converts the configured headers. Validation has already rejected invalid names and values.
-fn header_map(headers: &Headers) -> HeaderMap {
-    let pairs = headers.0.iter().filter_map(|(name, value)| {
-        let mut value = HeaderValue::try_from(value.as_str()).ok()?;
-        value.set_sensitive(true);
-        Some((HeaderName::try_from(name.as_str()).ok()?, value))
-    });
-    pairs.collect()
 }
 
 impl TlsFiles {

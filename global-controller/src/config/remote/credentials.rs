@@ -7,11 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
-use reqwest::header::HeaderValue;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::config::{Credentials, Username};
+use crate::config::{Credentials, HeaderSource, Headers, SecretSource, Username};
 
 /// The label that a credentials Secret must have, with the value for its [`CredentialPurpose`]. Without this check, a
 /// configuration change could send any Secret in the namespace to any server.
@@ -31,6 +31,8 @@ pub(crate) enum Error {
     Read { path: PathBuf, source: std::io::Error },
     #[error("'{path}' is larger than {MAX_BYTES} bytes")]
     TooLarge { path: PathBuf },
+    #[error("'{path}' is empty")]
+    Empty { path: PathBuf },
     #[error("failed to read Secret '{name}'")]
     Secret { name: String, source: Box<kube::Error> },
     #[error("timed out reading Secret '{name}' from the hub")]
@@ -83,6 +85,17 @@ impl Secrets {
         Self { client_and_namespace: None }
     }
 
+    /// Reads a value from a file or a Secret, without surrounding whitespace. An empty value is an error.
+    pub(crate) async fn load(&self, source: &SecretSource, purpose: CredentialPurpose) -> Result<String, Error> {
+        match source {
+            SecretSource::File(path) => match read_trimmed(path).await?.trim() {
+                "" => Err(Error::Empty { path: path.clone() }),
+                text => Ok(text.to_owned()),
+            },
+            SecretSource::SecretRef { name, key } => Ok(self.read(name, key, purpose).await?.trim().to_owned()),
+        }
+    }
+
     pub(crate) async fn read(&self, name: &str, key: &str, purpose: CredentialPurpose) -> Result<String, Error> {
         let owned_name = || name.to_owned();
         let (client, namespace) =
@@ -102,44 +115,58 @@ impl Secrets {
     }
 }
 
-/// The cached `Authorization` header for one server.
+/// The cached headers of one server whose values are in the configuration, in files or in Secrets.
 pub(crate) struct Authorization {
     credentials: Credentials,
     secrets: Secrets,
     purpose: CredentialPurpose,
-    cached: Mutex<Option<(Instant, HeaderValue)>>,
+    headers: Headers,
+    cached: Mutex<Option<(Instant, HeaderMap)>>,
 }
 
 impl Authorization {
     pub(crate) fn new(credentials: Credentials, secrets: Secrets, purpose: CredentialPurpose) -> Self {
-        Self { credentials, secrets, purpose, cached: Mutex::new(None) }
+        Self { credentials, secrets, purpose, headers: Headers::default(), cached: Mutex::new(None) }
     }
 
-    /// Returns the `Authorization` header, or `None` if the server has no credentials.
+    pub(super) fn with_headers(self, headers: Headers) -> Self {
+        Self { headers, ..self }
+    }
+
+    /// Returns the `Authorization` header, or `None` without a static token or password.
     pub(crate) async fn header(&self, now: Instant) -> Result<Option<HeaderValue>, Error> {
-        if self.credentials == Credentials::None {
-            return Ok(None);
-        }
+        Ok(self.headers(now).await?.remove(AUTHORIZATION))
+    }
+
+    pub(super) async fn headers(&self, now: Instant) -> Result<HeaderMap, Error> {
         // Hold the lock while loading, so that concurrent queries load only once.
         let mut cached = self.cached.lock().await;
-        if let Some((loaded_at, header)) = &*cached
+        if let Some((loaded_at, headers)) = &*cached
             && now.duration_since(*loaded_at) < CACHE_TTL
         {
-            return Ok(Some(header.clone()));
+            return Ok(headers.clone());
         }
-        let header = self.read().await?;
-        *cached = Some((now, header.clone()));
-        Ok(Some(header))
+        let headers = self.read().await?;
+        *cached = Some((now, headers.clone()));
+        Ok(headers)
     }
 
     /// Drops the cached credentials after the server rejected them, so that the next attempt reloads them.
-    pub(crate) async fn invalidate(&self) {
+    pub(super) async fn invalidate(&self) {
         *self.cached.lock().await = None;
     }
 
-    async fn read(&self) -> Result<HeaderValue, Error> {
+    async fn read(&self) -> Result<HeaderMap, Error> {
+        let mut headers = HeaderMap::new();
+        for (name, source) in &self.headers.0 {
+            let value = match source {
+                HeaderSource::Literal(text) => sensitive_header(text)?,
+                HeaderSource::Secret(source) => sensitive_header(&self.secrets.load(source, self.purpose).await?)?,
+            };
+            headers.insert(HeaderName::try_from(name).map_err(|_| Error::InvalidCharacters)?, value);
+        }
         let text = match &self.credentials {
-            Credentials::None => String::new(),
+            Credentials::None | Credentials::OAuth2(_) => return Ok(headers),
             Credentials::BearerFile(file) => format!("Bearer {}", read_trimmed(file).await?),
             Credentials::Secret { name, key } => {
                 format!("Bearer {}", self.secrets.read(name, key, self.purpose).await?.trim())
@@ -152,10 +179,16 @@ impl Authorization {
                 format!("Basic {}", STANDARD.encode(format!("{user}:{}", read_trimmed(password).await?)))
             }
         };
-        let mut header = HeaderValue::try_from(text).map_err(|_| Error::InvalidCharacters)?;
-        header.set_sensitive(true);
-        Ok(header)
+        headers.insert(AUTHORIZATION, sensitive_header(&text)?);
+        Ok(headers)
     }
+}
+
+/// Returns a header value that debug output does not show.
+pub(super) fn sensitive_header(text: &str) -> Result<HeaderValue, Error> {
+    let mut header = HeaderValue::try_from(text).map_err(|_| Error::InvalidCharacters)?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 /// Reads a file without its trailing newline.

@@ -2,28 +2,24 @@
 
 use std::time::Duration;
 
-use reqwest::StatusCode;
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
-use tokio::time::Instant;
+use reqwest::header::CONTENT_TYPE;
 
-use crate::common::logging::{describe_error_response, with_causes};
+use crate::common::logging::describe_error_response;
 use crate::config::ReceiverConfig;
-use crate::config::remote::{Authorization, Connection, CredentialPurpose, Secrets};
+use crate::config::remote::{CredentialPurpose, Secrets, ServerClient};
 
 /// The connection to one Alertmanager.
 pub(super) struct Endpoint {
     pub address: String,
     timeout: Duration,
-    connection: Connection,
-    authorization: Authorization,
+    client: ServerClient,
 }
 
 impl Endpoint {
     pub fn new(config: &ReceiverConfig, secrets: Secrets) -> Self {
         let ReceiverConfig { server, timeout } = config;
         Self {
-            connection: Connection::new(&server.address, &server.tls, &server.headers),
-            authorization: Authorization::new(server.credentials.clone(), secrets, CredentialPurpose::Alertmanager),
+            client: ServerClient::new(server, secrets, CredentialPurpose::Alertmanager),
             address: server.address.clone(),
             timeout: *timeout,
         }
@@ -36,20 +32,12 @@ impl Endpoint {
     }
 
     async fn try_post(&self, alerts: Vec<u8>) -> Result<(), String> {
-        let client = self.connection.client().await.map_err(|error| with_causes(&error))?;
-        let authorization = self.authorization.header(Instant::now()).await.map_err(|error| with_causes(&error))?;
         let url = format!("{}/api/v2/alerts", self.address.trim_end_matches('/'));
-        let mut request = client.post(url).header(CONTENT_TYPE, "application/json").body(alerts);
-        if let Some(value) = authorization {
-            request = request.header(AUTHORIZATION, value);
-        }
-        let response = request.send().await.map_err(|error| with_causes(&error.without_url()))?;
-        let status = response.status();
-        if status.is_success() {
+        let sent =
+            self.client.send(|http| http.post(&url).header(CONTENT_TYPE, "application/json").body(alerts.clone()));
+        let response = sent.await.map_err(|error| error.to_string())?;
+        if response.status().is_success() {
             return Ok(());
-        }
-        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-            self.authorization.invalidate().await;
         }
         Err(describe_error_response(response).await)
     }

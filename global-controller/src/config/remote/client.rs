@@ -1,0 +1,77 @@
+//! The client of one configured server, with its TLS settings, headers and credentials.
+
+use reqwest::header::{AUTHORIZATION, HeaderMap};
+use reqwest::{Client, RequestBuilder, Response};
+use tokio::time::Instant;
+
+use super::connection::Connection;
+use super::credentials::{Authorization, CredentialPurpose, Secrets};
+use super::error::RequestError;
+use super::oauth2::TokenCache;
+use crate::config::{Credentials, Server};
+
+/// The client of one server. Keep it between requests, because it caches connections and access tokens.
+pub(crate) struct ServerClient {
+    connection: Connection,
+    authorization: Authorization,
+    tokens: Option<TokenCache>,
+}
+
+/// An HTTP client that follows no redirects, and the headers that each request needs.
+pub(crate) struct Authorized {
+    pub client: Client,
+    pub headers: HeaderMap,
+}
+
+impl ServerClient {
+    pub(crate) fn new(server: &Server, secrets: Secrets, purpose: CredentialPurpose) -> Self {
+        let tokens = match &server.credentials {
+            Credentials::OAuth2(config) => Some(TokenCache::new(config, secrets.clone(), purpose)),
+            _ => None,
+        };
+        let authorization =
+            Authorization::new(server.credentials.clone(), secrets, purpose).with_headers(server.headers.clone());
+        Self { connection: Connection::new(&server.address, &server.tls), authorization, tokens }
+    }
+
+    /// Sends the request that `build` returns. The server's headers replace those of the same name in the request.
+    /// After HTTP 401 or 403, the request is repeated once if there are newer credentials.
+    ///
+    /// The caller must limit the time and the size of the response. Dropping the future is safe.
+    pub(crate) async fn send(&self, build: impl Fn(&Client) -> RequestBuilder) -> Result<Response, RequestError> {
+        let first = self.authorize().await?;
+        let response = build(&first.client).headers(first.headers.clone()).send().await?;
+        match self.renew_if_rejected(&first, response.status().as_u16()).await? {
+            Some(renewed) => Ok(build(&renewed.client).headers(renewed.headers).send().await?),
+            None => Ok(response),
+        }
+    }
+
+    /// Returns the client and the current headers, for a caller that cannot use [`Self::send`].
+    pub(crate) async fn authorize(&self) -> Result<Authorized, RequestError> {
+        let client = self.connection.client().await?;
+        let mut headers = self.authorization.headers(Instant::now()).await?;
+        if let Some(tokens) = &self.tokens {
+            headers.insert(AUTHORIZATION, tokens.header(Instant::now()).await?);
+        }
+        Ok(Authorized { client, headers })
+    }
+
+    /// Reloads the credentials if the HTTP `status` rejects them, and returns them if they differ from `used`.
+    pub(crate) async fn renew_if_rejected(
+        &self,
+        used: &Authorized,
+        status: u16,
+    ) -> Result<Option<Authorized>, RequestError> {
+        // Some proxies respond to an expired token with 403.
+        if !matches!(status, 401 | 403) {
+            return Ok(None);
+        }
+        self.authorization.invalidate().await;
+        if let (Some(tokens), Some(rejected)) = (&self.tokens, used.headers.get(AUTHORIZATION)) {
+            tokens.invalidate(rejected, Instant::now()).await;
+        }
+        let renewed = self.authorize().await?;
+        Ok((renewed.headers != used.headers).then_some(renewed))
+    }
+}
