@@ -114,6 +114,7 @@ impl QueryRunner {
     /// Calls the provider of a check, which must return within `timeout`.
     async fn run_check(&self, check: &Check, timeout: Duration) -> QueryResult {
         match check.spec {
+            CheckSpec::Web(_) => QueryResult::Failed("web checks are not enabled".to_owned()),
             CheckSpec::Job(_) => QueryResult::Failed("the member chart does not enable analysis Jobs".to_owned()),
         }
     }

@@ -7,3 +7,4 @@ pub(crate) mod enrollment;
 pub(crate) mod member_query;
 pub(crate) mod problem;
 pub(crate) mod report;
+pub(crate) mod web_check;

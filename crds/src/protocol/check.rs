@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::JobMetadata;
+use crate::{JobMetadata, WebCheck};
 
 /// One call to the provider of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +42,8 @@ pub enum CheckOperation {
 pub enum CheckSpec {
     /// A Job in the member.
     Job(JobCheck),
+    /// An HTTP request to a configured source, or to a Service in the member.
+    Web(WebCheck),
 }
 
 /// The Job of a check.
@@ -65,6 +67,7 @@ impl CheckSpec {
     pub fn source(&self) -> Option<&str> {
         match self {
             Self::Job(_) => None,
+            Self::Web(web) => web.source.as_deref(),
         }
     }
 
@@ -72,6 +75,7 @@ impl CheckSpec {
     pub fn namespace(&self) -> Option<&str> {
         match self {
             Self::Job(job) => Some(&job.metadata.namespace),
+            Self::Web(web) => web.namespace(),
         }
     }
 
@@ -80,6 +84,10 @@ impl CheckSpec {
         match self {
             Self::Job(JobCheck { metadata: JobMetadata { namespace, labels, annotations }, spec }) => {
                 [namespace, spec].into_iter().chain(labels.values_mut()).chain(annotations.values_mut()).collect()
+            }
+            Self::Web(WebCheck { url, default_namespace, headers, body, success_condition, .. }) => {
+                let values = headers.iter_mut().map(|header| &mut header.value);
+                [url, default_namespace, body, success_condition].into_iter().chain(values).collect()
             }
         }
     }
@@ -92,6 +100,7 @@ impl CheckSpec {
                 let metadata = JobMetadata { namespace: job.metadata.namespace.clone(), ..JobMetadata::default() };
                 Self::Job(JobCheck { metadata, spec: String::new() })
             }
+            Self::Web(_) => self.clone(),
         }
     }
 
@@ -99,6 +108,10 @@ impl CheckSpec {
     pub fn describe(&self) -> String {
         match self {
             Self::Job(job) => format!("Job in namespace {}", job.metadata.namespace),
+            Self::Web(WebCheck { method, url, source: None, .. }) => format!("{} {url}", method.as_str()),
+            Self::Web(WebCheck { method, url, source: Some(source), .. }) => {
+                format!("{} {url} on web source {source}", method.as_str())
+            }
         }
     }
 
@@ -106,6 +119,7 @@ impl CheckSpec {
     pub fn criteria(&self) -> &str {
         match self {
             Self::Job(_) => "the Job completes",
+            Self::Web(web) => &web.success_condition,
         }
     }
 }

@@ -57,11 +57,18 @@ pub(super) fn interval_schema(_: &mut SchemaGenerator) -> Schema {
     bounded_schema(5, 3600)
 }
 
+/// Returns the schema of the timeout of a request.
+pub(super) fn timeout_schema(_: &mut SchemaGenerator) -> Schema {
+    bounded_schema(1, 30)
+}
+
 /// `minimum` and `maximum` apply only to integers, so a CEL rule checks the range of a string.
 ///
 /// The API server estimates the cost of `type(self) == int` as if it compared a 3 MiB string, and then rejects the CRD.
 /// `in` has a constant cost.
 fn bounded_schema(min: i64, max: i64) -> Schema {
+    let (longest, examples) =
+        if max < 3600 { (format!("{max}s"), "5s") } else { (format!("{}h", max / 3600), "90s, 15m or 1h30m") };
     json_schema!({
         "x-kubernetes-int-or-string": true,
         "minimum": min,
@@ -69,7 +76,7 @@ fn bounded_schema(min: i64, max: i64) -> Schema {
         "pattern": "^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$",
         "x-kubernetes-validations": [{
             "rule": format!("type(self) in [int] || (duration(self) >= duration('{min}s') && duration(self) <= duration('{max}s'))"),
-            "message": format!("must be {min}s to {}h, as a number of seconds or a string such as 90s, 15m or 1h30m", max / 3600),
+            "message": format!("must be {min}s to {longest}, as a number of seconds or a string such as {examples}"),
         }],
     })
 }

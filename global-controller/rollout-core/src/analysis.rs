@@ -85,11 +85,22 @@ impl<'a> ActiveGate<'a> {
     }
 }
 
+/// A list of sources in the controller configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceKind {
+    /// `prometheus.sources`.
+    Prometheus,
+    /// `web.sources`.
+    Web,
+}
+
 /// A metric source that a rollout needs but cannot use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MissingSource {
     /// The source is not configured.
     Unknown {
+        /// The list of sources.
+        kind: SourceKind,
         /// The name of the source. Empty if the rollout names none and none is configured.
         name: String,
         /// The names of the configured sources.
@@ -97,6 +108,8 @@ pub enum MissingSource {
     },
     /// The source is not allowed for a namespace that the rollout changes.
     NotForNamespace {
+        /// The list of sources.
+        kind: SourceKind,
         /// The source's name.
         name: String,
         /// The namespace. Empty for a cluster-scoped object.
@@ -118,7 +131,20 @@ pub enum MissingSource {
 /// A rollout without `analysis` needs no source, and `gates.whenUnconfigured` applies instead. Addresses are checked
 /// against the current configuration, not against the run's stored defaults.
 pub(crate) fn missing_source(rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
-    rollout.pipeline.analyses().find_map(|(_, analysis)| missing_source_of(analysis, rollout, settings))
+    rollout.pipeline.analyses().find_map(|(_, analysis)| {
+        let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
+        missing_source_of(analysis, rollout, settings)
+            .or_else(|| web_sources.find_map(|name| missing_web_source(name, rollout, settings)))
+    })
+}
+
+fn missing_web_source(name: &str, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
+    let (kind, name) = (SourceKind::Web, name.to_owned());
+    let Some(allowed) = settings.web_sources.get(&name) else {
+        return Some(MissingSource::Unknown { kind, name, configured: settings.web_sources.keys().cloned().collect() });
+    };
+    let namespace = settings.find_denied_namespace(&name, &rollout.payload.as_ref()?.content)?.clone();
+    Some(MissingSource::NotForNamespace { kind, name, namespace, allowed: allowed.iter().cloned().collect() })
 }
 
 fn missing_source_of(analysis: &Analysis, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
@@ -131,12 +157,17 @@ fn missing_source_of(analysis: &Analysis, rollout: &Rollout, settings: &GateSett
     let configured = settings.sources.clone();
     let is_configured = requested_source.as_ref().map_or(!configured.is_empty(), |name| configured.contains(name));
     if !is_configured {
-        return Some(MissingSource::Unknown { name: requested_source.unwrap_or_default(), configured });
+        return Some(MissingSource::Unknown {
+            kind: SourceKind::Prometheus,
+            name: requested_source.unwrap_or_default(),
+            configured,
+        });
     }
     let name = requested_source.or_else(|| configured.into_iter().next())?;
     let allowed = settings.namespaces.get(&name)?;
     let disallowed_target = targets(rollout).into_iter().find(|target| !allowed.contains(&target.namespace))?;
     Some(MissingSource::NotForNamespace {
+        kind: SourceKind::Prometheus,
         name,
         namespace: disallowed_target.namespace,
         allowed: allowed.iter().cloned().collect(),

@@ -49,6 +49,9 @@ pub struct GateSettings {
     /// The origins of the servers that rollouts may specify by address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<Origin>,
+    /// The configured web sources by name, each with the namespaces for which it may be used. Empty allows all.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub web_sources: BTreeMap<String, BTreeSet<String>>,
     /// The default gate for rollouts that do not define one.
     pub success_rate: DefaultRate,
 }
@@ -106,6 +109,19 @@ impl DefaultRate {
 }
 
 impl GateSettings {
+    /// Returns a namespace of the payload for which a web source may not be used. Empty for a cluster-scoped object.
+    pub(crate) fn find_denied_namespace<'p>(&self, web_source: &str, payload: &'p crds::Payload) -> Option<&'p String> {
+        let allowed = self.web_sources.get(web_source).filter(|allowed| !allowed.is_empty())?;
+        let is_denied = |namespace: &&String| !allowed.contains(*namespace);
+        match &payload.content {
+            crds::Content::Images(workload) => Some(&workload.namespace).filter(is_denied),
+            crds::Content::Manifests(manifests) => {
+                manifests.objects.iter().map(|object| &object.namespace).find(is_denied)
+            }
+            crds::Content::Fields(fields) => Some(&fields.object.namespace).filter(is_denied),
+        }
+    }
+
     /// Returns whether the queries of an analysis are PromQL, according to the analysis or else to its source.
     pub fn is_promql(&self, analysis: &Analysis) -> bool {
         let source = analysis.source.as_ref().or(self.sources.first()).filter(|_| analysis.needs_source());

@@ -46,16 +46,16 @@ pub mod replay;
 mod status;
 mod validate;
 
-pub use analysis::MissingSource;
 pub use analysis::curve::{CompletedMeasurement, build_round};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;
+pub use analysis::{MissingSource, SourceKind};
 pub use common::short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};
 pub use decide::{Decider, decide};
 pub use gate::address::{Address, AddressError, Origin};
 pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
-pub use gate::check::CheckTemplate;
+pub use gate::check::{CheckTemplate, with_example_values};
 pub use gate::comparison::Comparison;
 pub use gate::condition::Condition;
 pub use gate::measure::Measurement;

@@ -54,6 +54,7 @@ pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementReq
 
 fn run_check(check: &Check) -> QueryResult {
     match check.spec {
+        CheckSpec::Web(_) => QueryResult::Failed("web checks are not enabled".to_owned()),
         CheckSpec::Job(_) => QueryResult::Failed("only an agent can run a Job".to_owned()),
     }
 }

@@ -62,7 +62,15 @@ pub(super) fn validate(section: Section, source_configs: &[SourceConfig], proble
     let namespaces = restricted_sources.map(|source| (source.name.clone(), source.namespaces.clone())).collect();
     let dialects = source_configs.iter().filter(|source| source.query_language != QueryLanguage::PromQl);
     let query_languages = dialects.map(|source| (source.name.clone(), source.query_language)).collect();
-    GateSettings { when_unconfigured, sources, namespaces, query_languages, allowed_origins, success_rate }
+    GateSettings {
+        when_unconfigured,
+        sources,
+        namespaces,
+        query_languages,
+        allowed_origins,
+        web_sources: [].into(),
+        success_rate,
+    }
 }
 
 fn check_origins(texts: &[String], problems: &mut Problems) -> Vec<Origin> {

@@ -83,6 +83,11 @@ impl CheckTemplate {
     }
 }
 
+/// Replaces the placeholders in a field of a check for a syntax check. The value is valid as a name, a port and a number.
+pub fn with_example_values(text: &str) -> String {
+    replace_placeholders(text, |_| "1".to_owned())
+}
+
 /// Replaces each `{{name}}` with `value_of(name)`.
 fn replace_placeholders(text: &str, mut value_of: impl FnMut(&str) -> String) -> String {
     let is_name = |name: &str| {

@@ -104,6 +104,8 @@ pub(crate) enum UnresolvedPlaceholder {
     Workload,
     /// A check resolves to this namespace, in which the payload has no object.
     ForeignNamespace(String),
+    /// A check uses this web source, which is not allowed for the namespaces of the payload.
+    DeniedSource(String),
 }
 
 /// The values to substitute for placeholders. An empty value is a missing one.

@@ -42,7 +42,14 @@ impl Run {
         if let Rule::Check { check } = &metric.rule {
             // The result of a preflight counts only while its queries stay the same, so it does not use the current time.
             let spec = check.render(values, gate.map_or(window_seconds, |_| inputs.now / 1000))?;
-            if let Some(namespace) = spec.namespace().filter(|namespace| !self.may_use_namespace(namespace, inputs)) {
+            if let Some(source) = spec.source()
+                && !self.all_payloads(inputs, |payload| inputs.gates.find_denied_namespace(source, payload).is_none())
+            {
+                return Err(UnresolvedPlaceholder::DeniedSource(source.to_owned()));
+            }
+            if let Some(namespace) = spec.namespace()
+                && !self.all_payloads(inputs, |payload| has_namespace(payload, namespace))
+            {
                 return Err(UnresolvedPlaceholder::ForeignNamespace(namespace.to_owned()));
             }
             let (operation, started_at) =
@@ -65,14 +72,12 @@ impl Run {
         metric.rule.templates().into_iter().map(render).collect()
     }
 
-    /// Returns whether a check may use a namespace (rule 67). A run can follow the analysis of a spec that has another
+    /// Returns whether the payloads allow a check (rule 67). A run can follow the analysis of a spec that has another
     /// payload, and the author of that spec was authorized only for the namespaces of that payload.
-    fn may_use_namespace(&self, namespace: &str, inputs: &Inputs) -> bool {
+    fn all_payloads(&self, inputs: &Inputs, allows: impl Fn(&Payload) -> bool) -> bool {
         let followed = inputs.desired.rollout().filter(|rollout| rollout.pipeline == self.pipeline);
-        has_namespace(&self.payload, namespace)
-            && followed.is_none_or(|rollout| {
-                rollout.payload.as_ref().is_some_and(|payload| has_namespace(&payload.content, namespace))
-            })
+        allows(&self.payload)
+            && followed.is_none_or(|rollout| rollout.payload.as_ref().is_some_and(|payload| allows(&payload.content)))
     }
 
     /// Returns whether the current stage measures anything from the 0-based `step` on.
@@ -120,6 +125,9 @@ impl UnresolvedPlaceholder {
             ),
             Self::ForeignNamespace(namespace) => format!(
                 "the payload has no object in namespace {namespace}. A Job or web check can only use a namespace of the payload"
+            ),
+            Self::DeniedSource(source) => format!(
+                "web source \"{source}\" is not allowed for the namespaces of the payload. Extend its namespaces in the controller configuration"
             ),
             Self::Namespace => {
                 "{{namespace}} needs a payload with exactly one namespace. Write the namespace in the analysis"

@@ -1,17 +1,63 @@
 //! Validates the metrics that are checks, and where they may run (rule 67).
 
-use crds::{CheckSpec, JobCheck, JobMetric, Payload};
+use crds::{CheckSpec, JobCheck, JobMetric, Payload, ServiceUrl, WebCheck, WebMetric};
 
 use super::Problems;
 use crate::model::placeholders::has_namespace;
-use crate::{FieldLimit, JsonSize, Pipeline};
+use crate::{FieldLimit, JsonSize, Pipeline, with_example_values};
 
 /// The maximum size of a Job. The leader renders one copy for each member of a stage.
 const MAX_JOB_SIZE: JsonSize = JsonSize::kibibytes(8, 384);
+/// The maximum size of a web request, for the same reason.
+const MAX_WEB_SIZE: JsonSize = MAX_JOB_SIZE;
+/// The default timeout of a web request, and the longest for a Service, because the hub waits 15s for an agent.
+const WEB_TIMEOUT_SECONDS: i64 = 10;
+/// The longest timeout for a web source. The rollout's next measurements wait for the request.
+const MAX_SOURCE_TIMEOUT_SECONDS: i64 = 30;
 
 /// Returns the settings of the metric at `path`, if it is a check.
 pub(super) fn check_provider(path: &str, metric: &crds::Metric, problems: &mut Problems) -> Option<CheckSpec> {
-    metric.job.as_ref().map(|job| CheckSpec::Job(check_job(&format!("{path}.job"), job, problems)))
+    match (&metric.job, &metric.web) {
+        (Some(job), None) => Some(CheckSpec::Job(check_job(&format!("{path}.job"), job, problems))),
+        (None, Some(web)) => {
+            let condition = metric.success_condition.clone().unwrap_or_default();
+            Some(CheckSpec::Web(check_web(&format!("{path}.web"), web, condition, problems)))
+        }
+        _ => None,
+    }
+}
+
+/// The controller validates the condition, because the core cannot depend on the CEL library.
+fn check_web(field: &str, web: &WebMetric, success_condition: String, problems: &mut Problems) -> WebCheck {
+    let limit = FieldLimit { field, size: MAX_WEB_SIZE, fix: "shorten the body or the headers" };
+    problems.check_size(limit, JsonSize::of_value(web));
+    let WebMetric { url, source, method, headers, body, json_body, timeout } = web.clone();
+    // A YAML block scalar ends with a line break.
+    let url = url.trim().to_owned();
+    let example = with_example_values(&url);
+    let (needs_namespace, max_timeout) = match source {
+        Some(_) => (crds::encode_web_path(&example).map(|_| false), MAX_SOURCE_TIMEOUT_SECONDS),
+        None => (ServiceUrl::parse(&example).map(|url| url.namespace.is_none()), WEB_TIMEOUT_SECONDS),
+    };
+    if let Err(error) = needs_namespace {
+        problems.require(false, &format!("{field}.url"), &url, &error.to_string());
+    }
+    for (index, header) in headers.iter().enumerate() {
+        if let Err(error) = header.validate() {
+            problems.require(false, &format!("{field}.headers[{index}]"), &header.key, &error.to_string());
+        }
+    }
+    let timeout = timeout.map_or(WEB_TIMEOUT_SECONDS, |timeout| timeout.0);
+    WebCheck {
+        source,
+        url,
+        default_namespace: if needs_namespace == Ok(true) { "{{namespace}}".to_owned() } else { String::new() },
+        method,
+        headers,
+        body: body.or_else(|| json_body.map(|json| json.to_string())).unwrap_or_default(),
+        timeout_seconds: problems.check_number(&format!("{field}.timeout"), timeout, 1, max_timeout),
+        success_condition,
+    }
 }
 
 /// The member's API server validates the rest of the Job during the preflight.
@@ -42,7 +88,12 @@ pub(super) fn check_placement(pipeline: &Pipeline, payload: &Payload, problems: 
             let message = "cannot run in a cluster when workload.location is Hub";
             problems.require(!is_on_hub, &field, &check.describe(), message);
             let is_allowed = is_on_hub || namespace.contains("{{") || has_namespace(payload, namespace);
-            let message = format!("must use a namespace of the payload, which has no object in namespace {namespace}");
+            let mut message =
+                format!("must use a namespace of the payload, which has no object in namespace {namespace}");
+            // A host such as example.com has the form of a Service in a namespace.
+            if matches!(check, CheckSpec::Web(_)) {
+                message.extend(["; ", crds::EXTERNAL_URL_HINT]);
+            }
             problems.require(is_allowed, &field, &check.describe(), &message);
         }
     }

@@ -97,7 +97,7 @@ const WAITING_TITLES = {
   Pause: "Pause between steps",
   Approval: "Waiting for approval",
   Soak: "Soak after the last step",
-  SourceMissing: "Prometheus source not found",
+  SourceMissing: "Analysis source not found",
   SourceNotAllowed: "Prometheus source not allowed",
   AddressNotAllowed: "Prometheus address not allowed",
   Measurement: "Waiting for measurements",

@@ -9,7 +9,7 @@ use crds::{Payload, ReportOutcome, Revision, Verdict};
 
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
-use crate::{Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList};
+use crate::{Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind};
 
 /// Fragments of API server errors that indicate an immutable field.
 const IMMUTABLE_FIELD_ERRORS: [&str; 4] =
@@ -382,17 +382,22 @@ fn format_catch_up_held(
 }
 
 fn format_missing_source(source: &MissingSource) -> String {
-    let (name, configured) = match source {
-        MissingSource::Unknown { name, configured } => (name, configured),
+    let names_of = |kind| match kind {
+        SourceKind::Prometheus => ("Prometheus", "analysis.prometheus.source", "prometheus.sources"),
+        SourceKind::Web => ("Web", "web.source", "web.sources"),
+    };
+    let ((title, field, list), name, configured) = match source {
+        MissingSource::Unknown { kind, name, configured } => (names_of(*kind), name, configured),
         MissingSource::NotAllowed { address, allowed } => return format_address_not_allowed(address, allowed),
-        MissingSource::NotForNamespace { name, namespace, allowed } => {
+        MissingSource::NotForNamespace { kind, name, namespace, allowed } => {
+            let (title, field, _) = names_of(*kind);
             let scope = if namespace.is_empty() {
                 "cluster-scoped objects".to_owned()
             } else {
                 format!("namespace {namespace}")
             };
             return format!(
-                "Prometheus source \"{name}\" (analysis.prometheus.source) is not allowed for {scope}, only for {}. Use another source, or extend the source's namespaces in the controller configuration.",
+                "{title} source \"{name}\" ({field}) is not allowed for {scope}, only for {}. Use another source, or extend the source's namespaces in the controller configuration.",
                 format::list(allowed)
             );
         }
@@ -400,10 +405,10 @@ fn format_missing_source(source: &MissingSource) -> String {
     match (name.as_str(), configured.is_empty()) {
         ("", _) => "No Prometheus source is configured, but spec.analysis needs one. Add it to prometheus.sources in the controller configuration.".to_owned(),
         (name, true) => format!(
-            "Prometheus source \"{name}\" (analysis.prometheus.source) not found: no sources are configured. Add it to prometheus.sources in the controller configuration."
+            "{title} source \"{name}\" ({field}) not found: no sources are configured. Add it to {list} in the controller configuration."
         ),
         (name, false) => format!(
-            "Prometheus source \"{name}\" (analysis.prometheus.source) not found: the configured sources are {}. Use one of them, or add it to prometheus.sources in the controller configuration.",
+            "{title} source \"{name}\" ({field}) not found: the configured sources are {}. Use one of them, or add it to {list} in the controller configuration.",
             format::list(configured)
         ),
     }
