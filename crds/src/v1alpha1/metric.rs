@@ -17,9 +17,8 @@ use super::duration::{Seconds, duration_schema, interval_schema, timeout_schema}
 #[x_kube(validation = Rule::new("has(self.web) == has(self.successCondition)").message("web and successCondition must be set together; a query uses condition").reason(Reason::FieldValueInvalid).field_path(".successCondition"))]
 pub struct Metric {
     /// The name of the metric, used in messages. Must be a DNS label. "success-rate" and "success-rate-drop" are
-    /// reserved.
+    /// reserved if the analysis sets successRate or compare.
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
-    #[x_kube(validation = Rule::new("!(self in ['success-rate', 'success-rate-drop'])").message("the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid))]
     pub name: String,
     /// A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
     /// `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. A

@@ -28,6 +28,7 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
         prometheus.as_ref().map_or((None, None), |prometheus| check_prometheus(path, prometheus, problems));
     problems.check_count(&format!("{path}.metrics"), metrics.len(), 0..=MAX_METRICS, "must have at most 16 metrics");
     let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP]);
+    names.retain(|_| success_rate.is_some() || compare.is_some());
     let mut parsed = Vec::new();
     let schedule = check_schedule(path, analysis, problems);
     let limit =

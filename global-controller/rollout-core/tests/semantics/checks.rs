@@ -8,7 +8,6 @@ use rollout_core::{QueryTarget, Reachability};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, single_value, unconfigured};
-use crate::validation::invalid_fields;
 
 const JOB: &str =
     "{name: smoke, job: {spec: {template: {spec: {containers: [{name: test, args: ['$A {{cluster}}']}]}}}}}";
@@ -153,7 +152,7 @@ fn rule_67_job_cannot_leave_the_namespaces_of_the_payload() {
     let in_namespace = |namespace: &str| {
         format!("{{metrics: [{}]}}", JOB.replace("job: {", &format!("job: {{metadata: {{namespace: '{namespace}'}}, ")))
     };
-    assert_eq!(invalid_fields(|spec| spec.analysis = Some(in_namespace("bank"))), ["spec.analysis.metrics[smoke]"]);
+    assert_eq!(canaries(20, &in_namespace("bank")).rollout().unwrap_err()[0].field, "spec.analysis.metrics[smoke]");
     let mut sim = canaries(20, &in_namespace("{{workload}}"));
     assert_eq!(operations(&mut sim, 10), []);
     assert_eq!((sim.reason(), sim.applied_members()), ("PlaceholderUnresolved", BTreeSet::new()));
@@ -205,4 +204,11 @@ fn rule_23_metric_overrides_the_schedule_of_the_analysis() {
     assert_eq!(sim.reason(), "GateInconclusive");
     sim.run_for(1);
     assert_eq!(sim.phase(), Phase::RolledBack);
+}
+
+#[test]
+fn name_success_rate_is_reserved_only_beside_the_built_in_metric() {
+    let metrics = "metrics: [{name: success-rate, query: up, condition: value > 0}]";
+    assert!(canaries(20, &format!("{{{metrics}}}")).rollout().is_ok());
+    assert!(canaries(20, &format!("{{successRate: {{}}, {metrics}}}")).rollout().is_err());
 }

@@ -443,11 +443,11 @@ fn analysis_problems_are_reported_by_field() {
     let analysis = "{interval: 1, successRate: {good: 'x{{cluser}}', total: y}, metrics: [{name: lag, query: '{{', condition: 'value ~ 1'}, {name: lag, query: up, condition: 'value > 0'}]}";
     let problems = invalid_fields(|spec| spec.analysis = Some(analysis.to_owned()));
     let expected = [
+        "spec.analysis.interval",
         "spec.analysis.metrics[0].query",
         "spec.analysis.metrics[0].condition",
         "spec.analysis.metrics[1].name",
         "spec.analysis.successRate.good",
-        "spec.analysis.interval",
     ];
     assert_eq!(problems, expected);
 }

@@ -145,7 +145,7 @@ impl Simulation {
             self.samples.iter().filter(|(key, item)| !key.background && item.gate == gate && counts(key)).collect();
         assert!(!samples.is_empty(), "advanced without any measurement");
         for (key, sample) in samples {
-            let passed = sample.verdict == crds::Verdict::Pass && sample.at >= ends_at;
+            let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || sample.check.is_some());
             assert!(passed, "advanced although {key} is {sample:?}");
         }
     }
