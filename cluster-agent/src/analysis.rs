@@ -1,5 +1,6 @@
 //! Runs the hub's queries in the member, each through its provider, and sends the results to the hub.
 
+mod job;
 pub mod prometheus;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::apply::policy::Policy;
 use crate::cluster::limits;
 use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
+use job::{JobProvider, JobQuery};
 use prometheus::{MemberPrometheus, MetricQuery, PrometheusProvider};
 
 /// The timeout of one query, which is the hub's timeout minus the round trip.
@@ -36,6 +38,7 @@ pub struct QueryRunner {
     /// The client for the member's API server, which verifies the cluster ID before each write.
     client: Client,
     policy: Policy,
+    jobs: JobProvider,
     prometheus: Option<PrometheusProvider>,
     permits: Arc<Semaphore>,
     metrics: Arc<Metrics>,
@@ -50,6 +53,7 @@ impl QueryRunner {
             hub,
             client: applier.client.clone(),
             policy: applier.policy.clone(),
+            jobs: JobProvider::new(applier),
             prometheus: prometheus.map(PrometheusProvider::new),
             permits,
             metrics: Arc::clone(&applier.metrics),
@@ -59,6 +63,11 @@ impl QueryRunner {
     /// Returns true if a Prometheus is configured.
     pub fn has_prometheus(&self) -> bool {
         self.prometheus.is_some()
+    }
+
+    /// Deletes the Jobs of runs that have ended. Only the Lease holder calls this. Never returns.
+    pub async fn run_cleanup(self: Arc<Self>) {
+        self.jobs.run_cleanup().await;
     }
 
     /// Runs a batch in a separate task so that it does not block the stream.
@@ -113,9 +122,9 @@ impl QueryRunner {
 
     /// Calls the provider of a check, which must return within `timeout`.
     async fn run_check(&self, check: &Check, timeout: Duration) -> QueryResult {
-        match check.spec {
+        match &check.spec {
+            CheckSpec::Job(job) => self.jobs.call(check.operation, &JobQuery { check, job, timeout }).await,
             CheckSpec::Web(_) => QueryResult::Failed("web checks are not enabled".to_owned()),
-            CheckSpec::Job(_) => QueryResult::Failed("the member chart does not enable analysis Jobs".to_owned()),
         }
     }
 }

@@ -337,6 +337,7 @@ impl MemberController {
         let watch_registry = Arc::clone(&self.reconciler.watch_registry);
         spawn(&mut tasks, watches::objects::run(self.client.clone(), watch_registry, Arc::clone(&queue)));
         spawn(&mut tasks, self.reconciler.applier.state_store.clone().run_cleanup());
+        spawn(&mut tasks, Arc::clone(&self.query_runner).run_cleanup());
         spawn(&mut tasks, worker::run(cache, queue, Arc::clone(&self.reconciler)));
         tasks
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use crds::permissions::jobs::{JOB_NAME_PREFIX, JobGrant, JobRules, MissingGrant, service_account};
 use crds::permissions::{ManifestRules, POD_SECURITY_LABEL_PREFIX, SYSTEM_NAMESPACE, rbac};
 use crds::{
     AssignedWorkload, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, ObjectRef, REMOTE_AGENT_NAMESPACE, ROLLOUT_LABEL,
@@ -43,6 +44,8 @@ pub struct Policy {
     pub image_namespaces: BTreeSet<String>,
     /// The objects that manifests and field patches may change.
     pub manifests: ManifestRules,
+    /// What analysis Jobs may use.
+    pub jobs: JobRules,
     /// True if the agent must not delete stuck `StatefulSet` pods.
     pub keeps_stuck_pods: bool,
 }
@@ -88,7 +91,51 @@ impl Policy {
         {
             return Some(format!("{object}: rollouts may not change the agent's own objects or system namespaces"));
         }
+        if (object.group(), object.kind.as_str()) == ("batch", "Job") && object.name.starts_with(JOB_NAME_PREFIX) {
+            return Some(format!(
+                "{object}: the prefix {JOB_NAME_PREFIX} is reserved for analysis Jobs; rename the Job"
+            ));
+        }
         validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace))
+    }
+
+    /// Checks that an analysis may run this Job, which requires that rollouts can already run code in its namespace.
+    pub fn check_job(&self, job: &ObjectRef) -> Option<String> {
+        let namespace = &job.namespace;
+        if !self.jobs.enabled {
+            return Some(format!("analysis Jobs are disabled; set {} to true", self.jobs_value("enabled")));
+        }
+        if namespace.is_empty() || *namespace == self.agent_namespace {
+            return Some(format!("analysis Jobs cannot run in namespace '{namespace}'; use another namespace"));
+        }
+        if self.manifests.allows_pods(namespace) {
+            return validate_reference(job).or_else(|| self.check_hub_namespace(job, namespace));
+        }
+        self.check_images_of(job)
+            .map(|reason| format!("a Job needs a namespace in which rollouts can run an image: {reason}"))
+    }
+
+    /// Limits the pod template of an analysis Job to what deploying in the namespace allows (rule 68).
+    ///
+    /// # Errors
+    ///
+    /// Returns the fields that are not allowed, and the chart values that would allow them.
+    pub fn restrict_job_pod(&self, namespace: &str, template: &mut Value) -> Result<(), String> {
+        if self.manifests.allows_pods(namespace) || self.jobs.has(JobGrant::Unrestricted, namespace) {
+            return Ok(());
+        }
+        let describe = |MissingGrant { field, grant, entry }| {
+            format!("pod field {field} is not allowed; remove it, or add {entry} to {}", self.jobs_value(grant.key()))
+        };
+        let missing: Vec<String> = self.jobs.find_missing(namespace, template).into_iter().map(describe).collect();
+        if !missing.is_empty() {
+            return Err(missing.join("; "));
+        }
+        // The default account can have permissions that no workload in the namespace has.
+        if !self.jobs.has(JobGrant::ServiceAccount, &format!("{namespace}/{}", service_account(template))) {
+            template["spec"]["automountServiceAccountToken"] = false.into();
+        }
+        Ok(())
     }
 
     /// Checks that rollouts may read and change this object. `resource` is the plural name of its kind.
@@ -185,6 +232,11 @@ impl Policy {
         (is_hub_namespace && !is_agent_pod_namespace && !namespace.is_empty()).then(|| {
             format!("{object}: namespace '{namespace}' is reserved for the hub's components; use another namespace")
         })
+    }
+
+    fn jobs_value(&self, key: &str) -> String {
+        let value = format!("analysis.jobs.{key}");
+        self.chart_value(&value, &value)
     }
 
     fn manifests_value(&self, key: &str) -> String {

@@ -203,6 +203,10 @@ pub struct CommonOptions {
     /// manifests value. Defaults to none, whatever the credentials allow.
     #[arg(long, value_name = "JSON", default_value = "{}")]
     pub manifests: String,
+    /// Whether to run analysis Jobs and what they may use, as the JSON form of the member chart's analysis.jobs value.
+    /// Defaults to no Jobs, whatever the credentials allow.
+    #[arg(long, value_name = "JSON", default_value = "{}")]
+    pub analysis_jobs: String,
     /// Report `StatefulSet` pods that block a rollback or an update instead of deleting them.
     #[arg(long)]
     pub keep_stuck_pods: bool,
@@ -226,12 +230,16 @@ impl CommonOptions {
         let manifests = crds::permissions::ManifestRules::parse(&self.manifests)
             .map_err(|problem| problems.push(format!("--manifests is invalid: {problem}")))
             .unwrap_or_default();
+        let jobs = crds::permissions::jobs::JobRules::parse(&self.analysis_jobs)
+            .map_err(|problem| problems.push(format!("--analysis-jobs is invalid: {problem}")))
+            .unwrap_or_default();
         let policy = Policy {
             chart,
             controller_namespace,
             agent_namespace: namespace.clone(),
             image_namespaces: workload_namespaces.into_iter().collect(),
             manifests,
+            jobs,
             keeps_stuck_pods: self.keep_stuck_pods,
         };
         CommonSettings { namespace, process_name: identity, policy, log_lines: self.failure_log_lines }

@@ -80,10 +80,42 @@ pub async fn create(
     if object.is_secret() {
         return super::secrets::create(client, body, manager, dry_run).await.map(|_| manifest(object, &json!({})));
     }
+    post(
+        client,
+        (object, kind),
+        body,
+        &PostParams { dry_run, field_manager: Some(manager.to_owned()) },
+        ValidationDirective::Warn,
+    )
+    .await
+}
+
+/// Like [`create`] for an object that is not a Secret, but unknown fields are errors.
+pub async fn create_strict(
+    client: &Client,
+    target: (&ObjectRef, &Kind),
+    body: &Value,
+    manager: &str,
+    dry_run: bool,
+) -> Result<Value, Error> {
     let parameters = PostParams { dry_run, field_manager: Some(manager.to_owned()) };
+    post(client, target, body, &parameters, ValidationDirective::Strict).await
+}
+
+async fn post(
+    client: &Client,
+    (object, kind): (&ObjectRef, &Kind),
+    body: &Value,
+    parameters: &PostParams,
+    validation: ValidationDirective,
+) -> Result<Value, Error> {
     let request = kube::core::Request::new(api(client, object, kind).resource_url());
     let created = async {
-        let request = request.create(&parameters, body.to_string().into_bytes()).map_err(kube::Error::BuildRequest)?;
+        let mut request =
+            request.create(parameters, body.to_string().into_bytes()).map_err(kube::Error::BuildRequest)?;
+        // `PostParams` has no field for this parameter.
+        let uri = format!("{}&fieldValidation={}", request.uri(), validation.as_str()).parse::<axum::http::Uri>();
+        *request.uri_mut() = uri.map_err(|error| kube::Error::HttpError(error.into()))?;
         client.request::<DynamicObject>(request).await
     };
     Ok(to_json(cluster::call_mutation("create an object", created).await?))

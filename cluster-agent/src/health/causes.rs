@@ -155,7 +155,7 @@ impl CauseFinder {
         let newest_pod_time = pods.iter().filter_map(|pod| pod.created).max();
         let primary = primary_problem(pods);
         if let Some(problem) = primary.as_ref().filter(|problem| problem.certainty != Certainty::Unknown) {
-            let log = self.read_log_tail(&owner.namespace, problem).await;
+            let log = self.read_log_tail(&owner.namespace, &problem.pod, problem.log.as_ref()).await;
             let claim = if problem.text.contains("PersistentVolumeClaim") {
                 self.describe_unbound_pvc(&owner.namespace, problem).await
             } else {
@@ -239,8 +239,12 @@ impl CauseFinder {
 
     /// Returns the tail of a failed container's log as a message suffix. Empty if log lines are disabled or the log
     /// cannot be read.
-    async fn read_log_tail(&self, namespace: &str, problem: &PodProblem) -> String {
-        let Some(LogSource { container, previous }) = problem.log.as_ref().filter(|_| self.log_lines > 0) else {
+    pub async fn read_container_log(&self, namespace: &str, pod: &str, container: &str) -> String {
+        self.read_log_tail(namespace, pod, Some(&LogSource { container: container.to_owned(), previous: false })).await
+    }
+
+    async fn read_log_tail(&self, namespace: &str, pod: &str, log: Option<&LogSource>) -> String {
+        let Some(LogSource { container, previous }) = log.filter(|_| self.log_lines > 0) else {
             return String::new();
         };
         let parameters = LogParams {
@@ -251,7 +255,7 @@ impl CauseFinder {
             ..LogParams::default()
         };
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
-        let log = call("read a container log", api.logs(&problem.pod, &parameters)).await.unwrap_or_default();
+        let log = call("read a container log", api.logs(pod, &parameters)).await.unwrap_or_default();
         let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         let text = lines.join(" / ");
         let skipped = text.chars().count().saturating_sub(MAX_LOG_CHARS);

@@ -9,6 +9,17 @@ use crate::common::names::{is_dns_label, is_dns_part};
 
 /// The namespace of the cluster's critical components.
 pub const SYSTEM_NAMESPACE: &str = "kube-system";
+/// The groups and resources that can run a pod as any `ServiceAccount` of their namespace.
+pub const POD_RESOURCES: [(&str, &str); 8] = [
+    ("", "pods"),
+    ("", "replicationcontrollers"),
+    ("apps", "daemonsets"),
+    ("apps", "deployments"),
+    ("apps", "replicasets"),
+    ("apps", "statefulsets"),
+    ("batch", "cronjobs"),
+    ("batch", "jobs"),
+];
 
 /// The resources that manifests and field patches may change. The default allows none.
 ///
@@ -86,6 +97,11 @@ impl ManifestRules {
         let entries = self.namespaced.iter().filter(|entry| entry.namespace == namespace);
         let cluster = self.cluster.rules.iter().filter(|_| namespace != SYSTEM_NAMESPACE);
         entries.flat_map(|entry| &entry.rules).chain(cluster).any(|rule| rule.matches(group, resource))
+    }
+
+    /// Returns true if manifests can create a pod with any spec in the namespace.
+    pub fn allows_pods(&self, namespace: &str) -> bool {
+        POD_RESOURCES.iter().any(|(group, resource)| self.allows(namespace, group, resource))
     }
 
     /// Allows the resource. `namespace` is empty for a cluster-scoped resource.

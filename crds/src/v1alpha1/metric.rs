@@ -78,8 +78,10 @@ pub struct JobMetric {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<JobMetadata>,
 
-    /// A batch/v1 JobSpec of at most 8 KiB as JSON. backoffLimit defaults to 0, activeDeadlineSeconds to 600, and the
-    /// pod's restartPolicy to Never.
+    /// A batch/v1 JobSpec of at most 8 KiB as JSON. backoffLimit defaults to 0, and activeDeadlineSeconds to 600. The
+    /// pod's restartPolicy is always Never. activeDeadlineSeconds is at most 86400, parallelism 20 and completions 100.
+    /// suspend, managedBy and selectors are not supported. The member chart restricts the pod's ServiceAccount,
+    /// Secrets and privileges.
     #[schemars(schema_with = "object_schema")]
     pub spec: serde_json::Value,
 }

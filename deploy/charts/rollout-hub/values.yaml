@@ -156,6 +156,17 @@ remoteAgents:
     # Allow rollouts to grant any permission that a member's kubeconfig has, and to manage ClusterRoles and
     # ClusterRoleBindings. With an administrator's kubeconfig, users who can deploy RBAC objects become administrators.
     rbacEscalation: false
+  analysis:
+    jobs:
+      # Run the Jobs of `analysis.metrics`, in the namespaces where rollouts may change images or create pods. Where
+      # `manifests` cannot create pods, a Job gets no Secrets, API token or privileges, except those listed below.
+      enabled: false
+      # ServiceAccounts that Jobs may use, for example `[shop/smoke-test]`.
+      serviceAccounts: []
+      # Secrets that Jobs may read, for example `[shop/test-login]`.
+      secrets: []
+      # Namespaces in which Jobs may have any pod template, including any ServiceAccount, volume and privilege.
+      unrestrictedNamespaces: []
   # Allow remote agents to delete StatefulSet pods that never became ready, like `stuckPods.delete` in the member chart.
   deleteStuckPods: true
   # Memory that the assignments and API responses of one member may take, in MiB. A member that exceeds it gets the

@@ -128,6 +128,18 @@ manifests:
   # rejected, and a Role or RoleBinding may grant only the resources that these rules name for its namespace.
   rbacEscalation: false
 
+analysis:
+  jobs:
+    # Run the Jobs of `analysis.metrics`, in the namespaces where rollouts may change images or create pods. Where
+    # `manifests` cannot create pods, a Job gets no Secrets, API token or privileges, except those listed below.
+    enabled: false
+    # ServiceAccounts that Jobs may use, for example `[shop/smoke-test]`.
+    serviceAccounts: []
+    # Secrets that Jobs may read, for example `[shop/test-login]`.
+    secrets: []
+    # Namespaces in which Jobs may have any pod template, including any ServiceAccount, volume and privilege.
+    unrestrictedNamespaces: []
+
 traces:
   # OTLP/gRPC endpoint for traces, for example `http://collector.observability:4317`. If empty, tracing is disabled.
   endpoint: ""

@@ -58,6 +58,7 @@ pub(super) fn apiserver(assets: &Assets, spec: &ControlPlaneSpec, ports: &Ports)
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             format!("--service-account-key-file={}", file("service-accounts.pub")),
             format!("--service-account-signing-key-file={}", file("service-accounts.key")),
+            "--allow-privileged=true".to_owned(),
             "--authorization-mode=RBAC".to_owned(),
             // `ServiceAccount` would make pods wait for a service account whose token most pods here do not need. The
             // other two plugins rely on controllers that do not run: `TaintNodesByCondition` taints new nodes as

@@ -74,6 +74,7 @@ impl Manifests<'_> {
         let mut values = self.common_values();
         values["namespace"] = json!(agent_namespace);
         values["manifests"] = self.options.manifests_value();
+        values["analysis"]["jobs"] = self.options.analysis_jobs.clone();
         // Run one agent per member, regardless of the node count.
         values["nodeSelector"] = json!({"kubernetes.io/hostname": "node-1"});
         // All agents share one Prometheus and query it as if it were local.
@@ -110,6 +111,7 @@ impl Manifests<'_> {
         values["replicaCount"] = json!(fleet.controllers.len());
         values["agents"] = json!({"address": agents_urls(&fleet.controllers).join(",")});
         values["remoteAgents"] = json!({"manifests": options.manifests_value(), "replicas": options.remote_agents()});
+        values["remoteAgents"]["analysis"]["jobs"] = options.analysis_jobs.clone();
         values["inventory"] = options.inventory_value();
         values["dashboard"] = json!({"login": if options.login { "Always" } else { "Exposed" }});
         values["operations"] = json!({"login": false});

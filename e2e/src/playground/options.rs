@@ -57,6 +57,8 @@ pub struct Options {
     pub manifests: Vec<(String, serde_json::Value)>,
     /// RBAC rules for objects that rollouts may apply in any namespace, and for cluster-scoped kinds.
     pub cluster_manifests: serde_json::Value,
+    /// The `analysis.jobs` value of the agents and of the remote agents.
+    pub analysis_jobs: serde_json::Value,
     /// Allows rollouts to set Pod Security labels and to grant any permission that the agent has.
     pub privileged_manifests: bool,
     /// Requires dashboard login even for local users.
@@ -92,6 +94,7 @@ impl Options {
             isolation: Isolation::Root,
             manifests: Vec::new(),
             cluster_manifests: json!([]),
+            analysis_jobs: json!({}),
             privileged_manifests: false,
             login: false,
             controller_memory_limit: None,

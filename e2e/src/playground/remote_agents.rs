@@ -49,6 +49,7 @@ impl LocalRemoteAgent {
             .args(["--log-format", "text", "--identity", LOCAL_PART_NAME, "--hub-kubeconfig"])
             .arg(hub.kubeconfig())
             .arg(format!("--manifests={}", options.manifests_value()))
+            .arg(format!("--analysis-jobs={}", options.analysis_jobs))
             .arg("--kubeconfig-dir")
             .arg(dir);
         let ready = Readiness::Http { url: format!("http://{operations}/readyz"), ca: None };

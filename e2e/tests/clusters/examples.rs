@@ -95,6 +95,8 @@ fn every_example_is_tested_and_indexed() {
     let mut tested: BTreeSet<_> = WITHOUT_PROMETHEUS.iter().chain(&WITH_PROMETHEUS).map(|(file, _)| *file).collect();
     // `render.rs` generates and applies this one.
     tested.insert("helm.yaml");
+    // `job_analysis.rs` runs this one.
+    tested.insert("job-analysis.yaml");
     assert_eq!(examples.keys().map(String::as_str).collect::<BTreeSet<_>>(), tested);
     for file in tested {
         assert!(index.contains(&format!("({file})")), "examples/README.md does not link to {file}");

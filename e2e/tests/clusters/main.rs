@@ -40,6 +40,7 @@ mod history;
 mod hooks;
 mod hub_restore;
 mod installation;
+mod job_analysis;
 mod large_payloads;
 mod malicious_input;
 mod manifest_edge_cases;

@@ -328,6 +328,8 @@ pub(super) async fn grant_permissions(member_access: &Connection, installation: 
     for object in installation.objects()? {
         let (kind, name) = (&object["kind"], &object["metadata"]["name"]);
         if kind == "ValidatingAdmissionPolicy"
+            || kind == "ValidatingAdmissionPolicyBinding"
+            || kind == "ClusterRole"
             || name == grants::ROLE_NAME
             || (kind == "Namespace" && name != namespace)
         {

@@ -1,5 +1,6 @@
 //! `permissions`: computes the chart values with which an agent can apply the payloads of rollouts.
 
+mod jobs;
 mod values;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -49,7 +50,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &PermissionsArgument
         }
     };
     for warning in requirements.extend_values(&mut values, &resources, arguments.agentless)? {
-        eprintln!("Warning: {warning}");
+        eprintln!("Warning: {}", sanitize_line(&warning));
     }
     match member.zip(installation).filter(|_| arguments.apply) {
         Some((member, mut installation)) => {
@@ -66,11 +67,18 @@ fn read_file(file: &str) -> Result<String> {
     text.with_context(|| format!("failed to read {file}"))
 }
 
-/// Adds the rollouts in a file, and ignores its other objects.
+/// Adds the rollouts and analysis templates in a file, and ignores its other objects.
 async fn add_file(requirements: &mut Requirements, file: &str, arguments: &PermissionsArguments) -> Result<()> {
     let mut rollouts = oci_artifact::parse_manifests(&read_file(file)?).collect::<Result<Vec<_>, _>>()?;
+    for manifest in &rollouts {
+        requirements.jobs.add(&manifest.0);
+    }
+    let has_template = rollouts.iter().any(|manifest| manifest.0["kind"] == "RolloutAnalysisTemplate");
     rollouts.retain(|manifest| manifest.0["kind"] == "ClusterScopeRollout");
-    ensure!(!rollouts.is_empty(), "no ClusterScopeRollout found; create one with kubectl clusterrollout render");
+    ensure!(
+        has_template || !rollouts.is_empty(),
+        "no ClusterScopeRollout found; create one with kubectl clusterrollout render"
+    );
     for mut rollout in rollouts {
         let name = rollout.object();
         let spec: ClusterScopeRolloutSpec =

@@ -234,6 +234,7 @@ spec:
   - --workload-namespaces={{ join "," . }}
   {{- end }}
   - {{ printf "--manifests=%s" (toJson .Values.remoteAgents.manifests) | squote }}
+  - {{ printf "--analysis-jobs=%s" (toJson .Values.remoteAgents.analysis.jobs) | squote }}
   {{- if not .Values.remoteAgents.deleteStuckPods }}
   - --keep-stuck-pods
   {{- end }}

@@ -44,7 +44,7 @@ cannot reject their policies, which must therefore not replace those of the hub'
 {{ .a }}.all(key, key in {{ .except }} || (key in {{ .b }} && {{ .a }}[key] == {{ .b }}[key])) && {{ .b }}.all(key, key in {{ .except }} || key in {{ .a }})
 {{- end }}
 
-{{- /* The match condition and the variables that both policies share. */ -}}
+{{- /* The match condition and the variables that all policies share. */ -}}
 {{- define "rollout-member.agentRequest" -}}
 matchConditions:
 - name: requested-by-agent
@@ -94,7 +94,7 @@ metadata:
   name: {{ $name }}-scope-{{ .Values.namespace }}
   annotations:
     # `kubectl clusterrollout permissions` extends these values, and `enroll` keeps them.
-    rollout.example.com/values: {{ dict "manifests" .Values.manifests "workloads" (pick .Values.workloads "namespaces") | toJson | quote }}
+    rollout.example.com/values: {{ dict "analysis" .Values.analysis "manifests" .Values.manifests "workloads" (pick .Values.workloads "namespaces") | toJson | quote }}
   labels:
     {{- include "rollout-member.labels" . | nindent 4 }}
 spec:
@@ -106,7 +106,7 @@ spec:
     {{- $builtIn := list
       (dict "apiGroups" (list "") "resources" (list "configmaps" "pods" "secrets"))
       (dict "apiGroups" (list "apps") "resources" (list "daemonsets" "deployments" "statefulsets"))
-      (dict "apiGroups" (list "batch") "resources" (list "cronjobs"))
+      (dict "apiGroups" (list "batch") "resources" (list "cronjobs" "jobs"))
       (dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases"))
       (dict "apiGroups" (list "apiextensions.k8s.io") "resources" (list "customresourcedefinitions"))
       (dict "apiGroups" (list "rollout.example.com") "resources" (list "rolloutassignments")) }}
@@ -140,9 +140,11 @@ spec:
       variables.inAgentNamespace || !(variables.target in {{ toJson $fixedHubNamespaces }} + [variables.controllerNamespace])
     reason: Forbidden
     messageExpression: "'the agent may not change objects in namespace ' + variables.target + ', which is reserved for the hub'"
+  # The policy for Jobs decides in which of these namespaces the agent may create and delete them.
   - expression: >-
       !(variables.target == 'kube-system' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled
       || (variables.isImageRollout && variables.target in {{ toJson .Values.workloads.namespaces }})
+      || (variables.resource == 'batch/jobs' && request.operation != 'UPDATE')
     reason: Forbidden
     message: "the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced"
   - expression: >-

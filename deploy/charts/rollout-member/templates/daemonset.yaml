@@ -56,6 +56,7 @@ containers:
   {{- end }}
   - --controller-namespace={{ include "rollout-member.controllerNamespace" . }}
   - {{ printf "--manifests=%s" (toJson .Values.manifests) | squote }}
+  - {{ printf "--analysis-jobs=%s" (toJson .Values.analysis.jobs) | squote }}
   {{- if not .Values.stuckPods.delete }}
   - --keep-stuck-pods
   {{- end }}

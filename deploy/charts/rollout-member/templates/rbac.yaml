@@ -1,9 +1,15 @@
 {{- include "rollout-member.completeValues" . -}}
-{{- /* Permissions to assess workload health and delete stuck pods. */ -}}
+{{- /* Permissions to assess workload health, run analysis Jobs and delete stuck pods. */ -}}
 {{- define "rollout-member.healthRules" -}}
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
   verbs: [get, list, watch]
+{{- if .Values.analysis.jobs.enabled }}
+# An admission policy restricts the writes to analysis Jobs.
+- apiGroups: [batch]
+  resources: [jobs]
+  verbs: [get, create, delete]
+{{- end }}
 - apiGroups: [""]
   resources: [pods]
   verbs: [list]

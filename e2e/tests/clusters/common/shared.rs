@@ -39,7 +39,7 @@ pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
         {"apiGroups": ["batch"], "resources": ["jobs"]},
         {"apiGroups": ["apps"], "resources": ["deployments"]},
     ]);
-    Options { cluster_manifests, ..Options::new(dir, 1, 1).named(&[EAST]) }
+    Options { cluster_manifests, analysis_jobs: job_rules(), ..Options::new(dir, 1, 1).named(&[EAST]) }
 });
 /// Three members whose agents may only set images.
 pub static THREE: SharedFleet = SharedFleet::new("three", |dir| Options::new(dir, 3, 1).named(&[EAST, WEST, MARS]));
@@ -49,6 +49,7 @@ pub static TEN: SharedFleet = SharedFleet::new("ten", |dir| Options::new(dir, 10
 pub static REPLICATED: SharedFleet = SharedFleet::new("replicated", |dir| {
     Options {
     faults: true,
+    analysis_jobs: job_rules(),
     ..Options::new(dir, 2, 3).named(&[EAST, WEST]).without_webhook(&[WEST]).with_manifests("shop", json!([{"apiGroups": [""], "resources": ["configmaps"]}, {"apiGroups": ["apps"], "resources": ["deployments"]}]))
 }
 });
@@ -58,6 +59,11 @@ pub static TWO_WITH_PROMETHEUS: SharedFleet =
 /// Three members, three controllers and Prometheus.
 pub static THREE_WITH_PROMETHEUS: SharedFleet =
     SharedFleet::new("measured-three", |dir| Options::new(dir, 3, 3).named(&[EAST, WEST, MARS]).with_prometheus());
+
+/// Returns the `analysis.jobs` value of the fleets that run analysis Jobs.
+pub fn job_rules() -> serde_json::Value {
+    json!({"enabled": true, "serviceAccounts": ["default/tester"], "secrets": ["default/login"], "unrestrictedNamespaces": ["kube-public"]})
+}
 
 /// A fleet that keeps running while tests are waiting for it.
 pub struct SharedFleet {

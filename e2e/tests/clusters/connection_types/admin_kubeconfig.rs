@@ -19,7 +19,11 @@ pub fn with_manifests(options: Options) -> Options {
         {"apiGroups": [""], "resources": ["configmaps", "namespaces"]},
         {"apiGroups": ["apps"], "resources": ["deployments"]},
     ]);
-    Options { cluster_manifests: cluster, ..options.with_manifests("shop", shop) }
+    Options {
+        cluster_manifests: cluster,
+        analysis_jobs: json!({"enabled": true}),
+        ..options.with_manifests("shop", shop)
+    }
 }
 
 pub async fn admin_kubeconfig_gives_rollouts_only_what_the_values_name(playground: &Playground) {
@@ -27,7 +31,10 @@ pub async fn admin_kubeconfig_gives_rollouts_only_what_the_values_name(playgroun
     let admin = kubectl_on(playground, SECRET, &["config", "view", "--raw", "--flatten", "--minify"]).await;
     store_kubeconfig(playground, &admin).await;
     allowed_objects_are_applied_and_forged_state_is_ignored(playground).await;
-    everything_else_is_rejected(playground).await;
+    tokio::join!(
+        everything_else_is_rejected(playground),
+        Box::pin(crate::job_analysis::remote_agent_runs_jobs(playground, SECRET))
+    );
     store_kubeconfig(playground, &limited).await;
 }
 

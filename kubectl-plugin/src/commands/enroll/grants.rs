@@ -1,8 +1,9 @@
-//! Renders the member chart's `manifests` value without Helm, for agents that `enroll` installs.
+//! Renders the member chart's `manifests` and `analysis` values without Helm, for agents that `enroll` installs.
 //!
 //! This mirrors `rbac-manifests.yaml` and `admission.yaml` of the chart. A cluster test compares the two.
 
-use crds::permissions::{ManifestRules, Rule, rbac};
+use crds::permissions::jobs::JobRules;
+use crds::permissions::{ManifestRules, POD_RESOURCES, Rule, rbac};
 use serde_json::{Value, json};
 
 /// The annotation of the scope policy that holds the chart values for the agent's permissions, as JSON.
@@ -23,6 +24,10 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
         {
             *argument = json!(format!("--manifests={}", json!(rules)));
         }
+        let has_pods = |rules: &[Rule]| rules.iter().flat_map(Rule::pairs).any(|pair| POD_RESOURCES.contains(&pair));
+        let with_pods = rules.namespaced.iter().filter(|entry| has_pods(&entry.rules));
+        set_variable(object, "podNamespaces", &with_pods.map(|entry| entry.namespace.as_str()).collect());
+        set_variable(object, "hasClusterPodRule", &has_pods(&rules.cluster.rules).into());
         for variable in list_at(object, "/spec/variables").filter(|variable| variable["name"] == "manifestsEnabled") {
             variable["expression"] = json!(enabled_expression(rules));
         }
@@ -53,6 +58,41 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
         objects.push(json!({"apiVersion": version, "kind": kind, "metadata": metadata, "rules": role_rules}));
         objects.push(json!({"apiVersion": version, "kind": format!("{kind}Binding"), "metadata": metadata,
             "roleRef": {"apiGroup": rbac::GROUP, "kind": kind, "name": ROLE_NAME}, "subjects": base["subjects"]}));
+    }
+}
+
+/// Adds the `analysis.jobs` value to the objects that the chart renders without it.
+pub(super) fn add_job_grants(objects: &mut [Value], jobs: &JobRules) {
+    for object in objects {
+        for argument in list_at(object, "/spec/template/spec/containers/0/args") {
+            if argument.as_str().is_some_and(|text| text.starts_with("--analysis-jobs=")) {
+                *argument = json!(format!("--analysis-jobs={}", json!(jobs)));
+            }
+        }
+        set_variable(object, "jobsEnabled", &json!(jobs.enabled));
+        set_variable(object, "jobSecrets", &json!(jobs.secrets));
+        set_variable(object, "jobServiceAccounts", &json!(jobs.service_accounts));
+        set_variable(object, "unrestrictedNamespaces", &json!(jobs.unrestricted_namespaces));
+        if let Some(Ok(mut values)) =
+            object["metadata"]["annotations"][VALUES_ANNOTATION].as_str().map(serde_json::from_str::<Value>)
+        {
+            values["analysis"]["jobs"] = json!(jobs);
+            object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(values.to_string());
+        }
+        let is_agent_role = object["kind"] == "ClusterRole" && object["metadata"]["name"] == "cluster-agent";
+        if let Some(Value::Array(rules)) = object.get_mut("rules").filter(|_| is_agent_role && jobs.enabled) {
+            rules.insert(
+                1,
+                json!({"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "create", "delete"]}),
+            );
+        }
+    }
+}
+
+/// Sets a variable of an admission policy to a literal.
+fn set_variable(object: &mut Value, name: &str, literal: &Value) {
+    for variable in list_at(object, "/spec/variables").filter(|variable| variable["name"] == name) {
+        variable["expression"] = json!(literal.to_string());
     }
 }
 

@@ -5,10 +5,11 @@
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use crds::permissions::ManifestRules;
+use crds::permissions::jobs::JobRules;
 use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
-use super::grants::{VALUES_ANNOTATION, add_grants};
+use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants};
 use crate::arguments::{Connection, EnrollArguments};
 use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
@@ -157,6 +158,10 @@ impl Installation {
                 bail!("namespace {reserved} is reserved for ClusterRollout's components; use another namespace");
             }
             add_grants(&mut objects, &rules);
+        }
+        if let Some(value) = values.pointer("/analysis/jobs") {
+            let jobs = JobRules::parse(&value.to_string()).map_err(|error| anyhow!("analysis.jobs: {error}"))?;
+            add_job_grants(&mut objects, &jobs);
         }
         Ok(objects)
     }

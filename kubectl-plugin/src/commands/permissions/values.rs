@@ -3,25 +3,26 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use crds::permissions::{ManifestRules, POD_SECURITY_LABEL_PREFIX, RequiredPermissions, Rule, SYSTEM_NAMESPACE, rbac};
+use crds::permissions::{
+    ManifestRules, POD_RESOURCES, POD_SECURITY_LABEL_PREFIX, RequiredPermissions, Rule, SYSTEM_NAMESPACE, rbac,
+};
 use crds::{
     ClusterScopeRolloutSpec, ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, Manifest, ObjectRef, REMOTE_AGENT_NAMESPACE,
 };
 use serde_json::{Value, json};
 
+use super::jobs::JobRequirements;
 use crate::discovery::DEFAULT_NAMESPACE;
 
 /// The namespaces that no `manifests` value opens.
 const RESERVED_NAMESPACES: [&str; 4] =
     [DEFAULT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE, ENROLLMENT_NAMESPACE];
-/// The resources that can run a pod as any `ServiceAccount` of their namespace.
-const POD_RESOURCES: [&str; 8] =
-    ["pods", "replicationcontrollers", "replicasets", "deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
 
 /// What the rollouts in the input require.
 #[derive(Debug, Default)]
 pub(super) struct Requirements {
     pub objects: RequiredPermissions,
+    pub jobs: JobRequirements,
     /// The namespaces of rollouts that change only the images of a built-in workload.
     image_namespaces: BTreeSet<String>,
     /// True if a patch changes a role or binding, so that the result is unknown here.
@@ -95,6 +96,11 @@ impl Requirements {
         let mut warnings: Vec<String> = describe_privileges(&rules).into_iter().collect();
         let path = if agentless { "remoteAgents.workloadNamespaces" } else { "workloads.namespaces" };
         warnings.extend(self.extend_image_namespaces(values, path)?);
+        let path = if agentless { "remoteAgents.analysis.jobs" } else { "analysis.jobs" };
+        let current = path.split('.').fold(&*values, |value, key| &value[key]);
+        if let Some(jobs) = self.jobs.extend(current, &rules, &mut warnings)? {
+            *value_at(values, path)? = jobs;
+        }
         if self.is_on_hub {
             warnings.push("a workload has location Hub, so the agent on the hub needs these values".to_owned());
         }
@@ -156,7 +162,7 @@ fn describe_privileges(rules: &ManifestRules) -> Option<String> {
     }
     let system = rules.namespaced.iter().filter(|entry| entry.namespace == SYSTEM_NAMESPACE);
     for (group, resource) in system.flat_map(|entry| &entry.rules).flat_map(Rule::pairs) {
-        if escalates(group) || POD_RESOURCES.contains(&resource) {
+        if escalates(group) || POD_RESOURCES.iter().any(|(_, name)| *name == resource) {
             causes.push(format!("{resource} in {SYSTEM_NAMESPACE}"));
         }
     }

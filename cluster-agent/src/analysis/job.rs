@@ -1,0 +1,224 @@
+//! The provider of analysis Jobs (rule 68).
+//!
+//! The Job is the only state. Its name follows from the check, so a repeated start finds the Job of the first one.
+
+mod cleanup;
+mod manifest;
+mod verdict;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use analysis_provider::Provider;
+use crds::{Check, Intent, JobCheck, ObjectRef, QueryResult, Verdict};
+use kube::Client;
+use serde_json::Value;
+
+use self::cleanup::TrackedRollouts;
+use self::manifest::{FIELD_MANAGER, Owner};
+use self::verdict::{FailedContainer, JobState, PodState};
+use crate::apply::Applier;
+use crate::apply::policy::Policy;
+use crate::cluster::assignment_cache::AssignmentCache;
+use crate::cluster::discovery::Kind;
+use crate::cluster::lease::LeaseWatch;
+use crate::cluster::scale::ReplicasPath;
+use crate::cluster::{self, objects, pods};
+use crate::common::clock::now;
+use crate::common::logging::with_causes;
+use crate::health::causes::{CauseFinder, PodOwner};
+use crate::health::readiness::string_at;
+
+/// The length at which the hub shortens the evidence of a check, in characters.
+const MAX_DETAIL_CHARS: usize = 400;
+
+/// One call for a Job.
+pub(super) struct JobQuery<'a> {
+    pub check: &'a Check,
+    pub job: &'a JobCheck,
+    pub timeout: Duration,
+}
+
+impl JobQuery<'_> {
+    fn object(&self) -> ObjectRef {
+        job_reference(&self.job.metadata.namespace, &manifest::job_name(self.check))
+    }
+
+    fn owns(&self, live: &Value) -> bool {
+        Owner::of(live).is_some_and(|owner| owner.rollout == self.check.rollout && owner.id == self.check.id)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("{0}")]
+    Refused(String),
+    #[error("the cluster is not assigned the revision of this run")]
+    NotAssigned,
+    #[error("the agent lost its Lease")]
+    LeaseNotHeld,
+    #[error(transparent)]
+    Cluster(#[from] cluster::Error),
+}
+
+/// Runs the analysis Jobs of one member.
+pub(super) struct JobProvider {
+    client: Client,
+    kind: Kind,
+    policy: Policy,
+    lease_watch: LeaseWatch,
+    cache: Arc<AssignmentCache>,
+    cause_finder: CauseFinder,
+    tracked: TrackedRollouts,
+}
+
+impl Provider<JobQuery<'_>> for JobProvider {
+    async fn start(&self, query: &JobQuery<'_>) -> QueryResult {
+        self.run(query, Box::pin(self.start_job(query))).await
+    }
+
+    async fn poll(&self, query: &JobQuery<'_>) -> QueryResult {
+        self.run(query, Box::pin(self.poll_job(query))).await
+    }
+
+    async fn cancel(&self, query: &JobQuery<'_>) -> QueryResult {
+        self.run(query, Box::pin(self.cancel_job(query))).await
+    }
+
+    async fn dry_run(&self, query: &JobQuery<'_>) -> QueryResult {
+        self.run(query, Box::pin(self.dry_run_job(query))).await
+    }
+}
+
+impl JobProvider {
+    pub fn new(applier: &Applier) -> Self {
+        let resource = cluster::resource("batch", "v1", "Job", "jobs");
+        Self {
+            client: applier.client.clone(),
+            kind: Kind { resource, is_namespaced: true, has_status: true, replicas: ReplicasPath::default() },
+            policy: applier.policy.clone(),
+            lease_watch: applier.lease_watch.clone(),
+            cache: Arc::clone(&applier.cache),
+            cause_finder: applier.inspector.cause_finder.clone(),
+            tracked: TrackedRollouts::default(),
+        }
+    }
+
+    /// Runs an operation if the policy allows Jobs in its namespace, and while this process holds the Lease.
+    async fn run(
+        &self,
+        query: &JobQuery<'_>,
+        operation: impl Future<Output = Result<QueryResult, Error>>,
+    ) -> QueryResult {
+        if let Some(rejection) = self.policy.check_job(&query.object()) {
+            return QueryResult::Failed(rejection);
+        }
+        let Ok(result) = tokio::time::timeout(query.timeout, self.lease_watch.while_held(operation)).await else {
+            let seconds = query.timeout.as_secs();
+            return QueryResult::Unavailable(format!("the cluster's API server did not respond within {seconds}s"));
+        };
+        result.unwrap_or(Err(Error::LeaseNotHeld)).unwrap_or_else(|error| match error {
+            Error::Refused(reason) => QueryResult::Failed(reason),
+            Error::Cluster(error) if error.invalid_object().is_some() => QueryResult::Failed(error.to_string()),
+            Error::Cluster(error) if error.is_forbidden() => QueryResult::Failed(format!(
+                "{error}; if the agent lacks permissions, set analysis.jobs.enabled in the member chart"
+            )),
+            error => QueryResult::Unavailable(with_causes(&error)),
+        })
+    }
+
+    async fn dry_run_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
+        let body = manifest::build(query.check, query.job, "", &self.policy).map_err(Error::Refused)?;
+        match objects::create_strict(&self.client, (&query.object(), &self.kind), &body, FIELD_MANAGER, true).await {
+            // The revision may create the namespace. The ServiceAccount is needed only for the pods.
+            Err(error) if !error.is_not_found() => Err(error.into()),
+            _ => Ok(QueryResult::DONE),
+        }
+    }
+
+    async fn start_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
+        let (check, object) = (query.check, query.object());
+        let existing = objects::read(&self.client, &object, &self.kind).await?;
+        if existing.as_ref().is_some_and(|live| !query.owns(live)) {
+            return Err(Error::Refused(format!("{object} exists and was not created by this analysis; delete it")));
+        }
+        // A delayed start must not test a cluster that is rolling back or has moved on.
+        let assignment = self.cache.get(&check.rollout).ok_or(Error::NotAssigned)?;
+        if assignment.spec.intent != Intent::Apply || assignment.spec.rollout.run > check.run {
+            return Err(Error::NotAssigned);
+        }
+        // Before the request, whose response can be lost, and after it, because a cleanup may have found nothing since.
+        self.tracked.insert(&assignment, &object.namespace);
+        if existing.is_none() {
+            let body = manifest::build(check, query.job, &assignment.spec.rollout.uid, &self.policy)
+                .map_err(Error::Refused)?;
+            objects::create_strict(&self.client, (&object, &self.kind), &body, FIELD_MANAGER, false).await?;
+            self.tracked.insert(&assignment, &object.namespace);
+            tracing::info!(rollout = check.rollout, metric = check.metric, %object, "started analysis Job");
+        }
+        Ok(QueryResult::Running(object.to_string()))
+    }
+
+    async fn poll_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
+        let object = query.object();
+        let inconclusive = |cause: &str| QueryResult::Finished(Verdict::Inconclusive, format!("{object} {cause}"));
+        let Some(live) = objects::read(&self.client, &object, &self.kind).await?.filter(|live| query.owns(live)) else {
+            return Ok(inconclusive("was deleted before its result was known"));
+        };
+        if verdict::has_passed(&live) {
+            return Ok(QueryResult::Finished(Verdict::Pass, format!("{object} completed")));
+        }
+        let owner = PodOwner {
+            namespace: object.namespace.clone(),
+            uid: string_at(&live, "/metadata/uid").to_owned(),
+            selector: serde_json::from_value(live["spec"]["selector"].clone()).unwrap_or_default(),
+        };
+        let pods = pods::list_mapped(&self.client, &owner.namespace, &owner.selector, |pod| {
+            pods::is_owned(pod, &owner.uid).then(|| PodState::of(pod, &live))
+        });
+        let running = QueryResult::Running(object.to_string());
+        let cannot_start = |cause: &str| QueryResult::Unavailable(format!("cannot start: {cause}"));
+        Ok(match verdict::assess(&live, &pods.await?, now().0) {
+            JobState::Running => running,
+            JobState::Suspended => cannot_start(&format!("{object} is suspended")),
+            JobState::Starting => self.find_cause(&owner).await.map_or(running, |cause| cannot_start(&cause)),
+            JobState::Failed(container) => {
+                QueryResult::Finished(Verdict::Fail, self.describe_failure(&owner.namespace, &container).await)
+            }
+            JobState::TimedOut(seconds) => {
+                let cause = self.find_cause(&owner).await.map(|cause| format!(": {cause}")).unwrap_or_default();
+                inconclusive(&format!("exceeded its deadline of {seconds}s{cause}"))
+            }
+            JobState::Interrupted(cause) => inconclusive(&format!("has no result: {cause}")),
+        })
+    }
+
+    async fn cancel_job(&self, query: &JobQuery<'_>) -> Result<QueryResult, Error> {
+        let object = query.object();
+        let live = objects::read(&self.client, &object, &self.kind).await?;
+        if let Some(live) = live.filter(|live| query.owns(live) && verdict::failure_reason(live).is_none()) {
+            objects::delete(&self.client, &object, &self.kind, string_at(&live, "/metadata/uid")).await?;
+        }
+        Ok(QueryResult::DONE)
+    }
+
+    async fn find_cause(&self, owner: &PodOwner) -> Option<String> {
+        self.cause_finder.diagnose_pods(owner).await.filter(|finding| finding.is_certain).map(|finding| finding.text)
+    }
+
+    async fn describe_failure(&self, namespace: &str, failed: &FailedContainer) -> String {
+        let FailedContainer { pod, container, exit_code } = failed;
+        let text = format!("exit code {exit_code}{}kubectl logs -n {namespace} {pod} -c {container}", crds::LOG_HINT);
+        let log = self.cause_finder.read_container_log(namespace, pod, container).await;
+        format!("{text}{}", crds::truncate_middle(&log, MAX_DETAIL_CHARS.saturating_sub(text.len())))
+    }
+}
+
+fn job_reference(namespace: &str, name: &str) -> ObjectRef {
+    let [api_version, kind, namespace, name] = ["batch/v1", "Job", namespace, name].map(str::to_owned);
+    ObjectRef { api_version, kind, namespace, name }
+}
+
+#[cfg(test)]
+#[path = "job/job_test.rs"]
+mod tests;

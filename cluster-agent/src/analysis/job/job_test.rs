@@ -1,0 +1,156 @@
+//! The cases that need a kubelet or unusual input. The cluster tests cover the requests.
+
+use crds::permissions::ManifestRules;
+use crds::permissions::jobs::JobRules;
+use crds::{CheckOperation, CheckSpec, JobMetadata};
+use serde_json::json;
+
+use super::cleanup::AssignedRun;
+use super::*;
+use crate::cluster::assignment::fixtures::assignment;
+
+fn yaml(text: &str) -> Value {
+    crds::yaml::from_str(text).unwrap()
+}
+
+fn policy() -> Policy {
+    let rules = "namespaced: [{namespace: pods, rules: [{apiGroups: [apps], resources: [deployments]}]},
+        {namespace: config, rules: [{apiGroups: [''], resources: [configmaps]}]}]";
+    Policy {
+        agent_namespace: "agent".to_owned(),
+        image_namespaces: ["shop", "agent", "rollout-members"].map(str::to_owned).into(),
+        manifests: ManifestRules::parse(&yaml(rules).to_string()).unwrap(),
+        jobs: JobRules { enabled: true, service_accounts: vec!["shop/tester".to_owned()], ..JobRules::default() },
+        ..Policy::default()
+    }
+}
+
+fn build(namespace: &str, spec: &str) -> Result<Value, String> {
+    let metadata = JobMetadata { namespace: namespace.to_owned(), ..JobMetadata::default() };
+    let job = JobCheck { metadata, spec: yaml(spec).to_string() };
+    let (rollout, metric, id) = ("checkout".to_owned(), format!("smoke.{}", "a".repeat(63)), "1".to_owned());
+    let check =
+        Check { operation: CheckOperation::Start, rollout, run: 1, metric, id, spec: CheckSpec::Job(job.clone()) };
+    manifest::build(&check, &job, "uid", &policy())
+}
+
+#[test]
+fn rule_68_jobs_run_only_where_a_rollout_can_run_code() {
+    let namespaces = ["shop", "pods", "config", "agent", "kube-system", "rollout-members", "", "shop/../x"];
+    let allowed = namespaces.into_iter().filter(|name| policy().check_job(&job_reference(name, "a")).is_none());
+    assert_eq!(allowed.collect::<Vec<_>>(), ["shop", "pods"]);
+    assert!(policy().check_resource(&job_reference("shop", "a"), "jobs").is_some(), "manifests gain nothing");
+}
+
+#[test]
+fn rule_68_pod_gets_a_token_only_with_a_grant() {
+    let mounts = |namespace, pod: &str| {
+        let job = build(namespace, &format!("template: {{spec: {{{pod}}}}}")).ok()?;
+        Some(job["spec"]["template"]["spec"]["automountServiceAccountToken"] != false)
+    };
+    assert_eq!(mounts("shop", "automountServiceAccountToken: null"), Some(false));
+    assert_eq!(mounts("shop", "serviceAccountName: default, serviceAccount: tester"), Some(false));
+    assert_eq!(mounts("shop", "serviceAccountName: tester"), Some(true));
+    assert_eq!(mounts("shop", "serviceAccount: admin"), None);
+    assert_eq!(mounts("pods", "serviceAccount: admin, hostPID: true"), Some(true));
+}
+
+#[test]
+fn rule_68_spec_cannot_pass_without_running_or_lose_its_result() {
+    for spec in [
+        "completions: 0",
+        "parallelism: 0",
+        "parallelism: 21",
+        "suspend: true",
+        "managedBy: a/b",
+        "manualSelector: true",
+        "activeDeadlineSeconds: 86401",
+        "backoffLimit: '1'",
+        "template: {metadata: {labels: a}}",
+        "template: []",
+    ] {
+        assert!(build("pods", spec).unwrap_err().contains(spec.split(':').next().unwrap()), "{spec}");
+    }
+    let job =
+        build("pods", "{suspend: false, ttlSecondsAfterFinished: 0, template: {spec: {restartPolicy: OnFailure}}}");
+    let expected = "{suspend: false, ttlSecondsAfterFinished: 86400, activeDeadlineSeconds: 600, backoffLimit: 0,
+        template: {metadata: {labels: {rollout.example.com/analysis: checkout}}, spec: {restartPolicy: Never}}}";
+    assert_eq!(job.unwrap()["spec"], yaml(expected));
+    assert!(!verdict::has_passed(&yaml("status: {conditions: [{type: Complete, status: 'True'}]}")));
+}
+
+#[test]
+fn rule_68_payload_cannot_plant_or_change_an_analysis_job() {
+    let mut job = build("shop", "{}").unwrap();
+    let name = string_at(&job, "/metadata/name");
+    assert!(crds::is_dns_label(name) && policy().check_object(&job_reference("shop", name)).is_some());
+    for (manager, is_own) in [("rollout.example.com:(hook)", false), (FIELD_MANAGER, true)] {
+        job["metadata"]["managedFields"] = json!([{"manager": manager}]);
+        assert_eq!(Owner::of(&job).is_some(), is_own);
+    }
+}
+
+/// Returns a failed pod with one terminated container, and with further fields in its status.
+fn failed_pod(container: &str, reason: &str, status: &str) -> Value {
+    yaml(&format!(
+        "{{metadata: {{name: p}}, status: {{phase: Failed, containerStatuses: [{{name: {container},
+          state: {{terminated: {{exitCode: 137, reason: {reason}}}}}}}], {status}}}}}"
+    ))
+}
+
+#[test]
+fn rule_68_only_the_exit_of_a_test_container_is_a_failure() {
+    let (exited, evicted) = (failed_pod("test", "Error", ""), failed_pod("test", "Error", "reason: Evicted"));
+    let preempted = "conditions: [{type: DisruptionTarget, status: 'True', reason: PreemptionByScheduler}]";
+    let mut deleted = exited.clone();
+    deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    let (backoff, deadline, failure) = ("BackoffLimitExceeded", "DeadlineExceeded", "exit_code: 137");
+    for (reason, retries, pods, expected) in [
+        (backoff, 0, vec![&exited], failure),
+        (backoff, 1, vec![&exited, &exited], failure),
+        (deadline, 6, vec![&exited, &deleted], failure),
+        (deadline, 0, vec![&deleted], "TimedOut(600)"),
+        (backoff, 1, vec![&exited, &evicted], "Evicted"),
+        (backoff, 0, vec![], "evicted or deleted"),
+        (backoff, 0, vec![&failed_pod("test", "Error", preempted)], "PreemptionByScheduler"),
+        (backoff, 0, vec![&failed_pod("test", "StartError", "")], "StartError"),
+        (backoff, 0, vec![&failed_pod("test", "OOMKilled", "")], "OOMKilled"),
+        (backoff, 0, vec![&failed_pod("test", "ContainerStatusUnknown", "")], "ContainerStatusUnknown"),
+        (backoff, 0, vec![&failed_pod("istio-init", "Error", "")], "sidecar"),
+        (backoff, 0, vec![&failed_pod("proxy", "Error", "")], "sidecar"),
+    ] {
+        let pod = yaml("{containers: [{name: test}], initContainers: [{name: proxy, restartPolicy: Always}]}");
+        let job = json!({"spec": {"backoffLimit": retries, "template": {"spec": pod}},
+            "status": {"conditions": [{"type": "FailureTarget", "status": "True", "reason": reason}]}});
+        let pods: Vec<_> =
+            pods.into_iter().map(|pod| PodState::of(&serde_json::from_value(pod.clone()).unwrap(), &job)).collect();
+        let state = format!("{:?}", verdict::assess(&job, &pods, now().0));
+        assert!(state.contains(expected), "expected {expected}, got {state}");
+    }
+}
+
+#[test]
+fn rule_68_job_that_a_webhook_suspends_still_has_a_deadline() {
+    let job = yaml("{metadata: {creationTimestamp: '2026-01-01T00:00:00Z'}, spec: {suspend: true}}");
+    let states =
+        ["2026-01-01T00:15:00Z", "2026-01-01T00:15:01Z"].map(|at| verdict::assess(&job, &[], at.parse().unwrap()));
+    assert_eq!(states, [JobState::Suspended, JobState::TimedOut(600)]);
+}
+
+#[test]
+fn rule_68_assignment_decides_which_jobs_remain() {
+    let owner = Owner { rollout: "checkout".to_owned(), uid: "a".to_owned(), run: 2, id: String::new() };
+    // Whether a running Job and a failed one are kept.
+    for (uid, run, intent, expected) in [
+        ("a", 2, Intent::Apply, [true, true]),
+        ("a", 2, Intent::Rollback, [false, true]),
+        ("a", 2, Intent::Withdraw, [false, false]),
+        ("a", 3, Intent::Observe, [false, false]),
+        ("recreated", 1, Intent::Apply, [false, false]),
+    ] {
+        let mut assigned = assignment(1);
+        assigned.spec.rollout = crds::AssignedRollout { name: owner.rollout.clone(), uid: uid.to_owned(), run }.into();
+        assigned.spec.intent = intent;
+        assert_eq!([false, true].map(|has_failed| AssignedRun::of(&assigned).keeps(&owner, has_failed)), expected);
+    }
+}
