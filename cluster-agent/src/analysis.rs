@@ -2,6 +2,7 @@
 
 mod job;
 pub mod prometheus;
+mod web;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
 use job::{JobProvider, JobQuery};
 use prometheus::{MemberPrometheus, MetricQuery, PrometheusProvider};
+use web::WebProvider;
 
 /// The timeout of one query, which is the hub's timeout minus the round trip.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -124,7 +126,11 @@ impl QueryRunner {
     async fn run_check(&self, check: &Check, timeout: Duration) -> QueryResult {
         match &check.spec {
             CheckSpec::Job(job) => self.jobs.call(check.operation, &JobQuery { check, job, timeout }).await,
-            CheckSpec::Web(_) => QueryResult::Failed("web checks are not enabled".to_owned()),
+            CheckSpec::Web(web) => {
+                let provider =
+                    WebProvider { client: &self.client, policy: &self.policy, rollout: &check.rollout, timeout };
+                provider.call(check.operation, web).await
+            }
         }
     }
 }

@@ -68,6 +68,7 @@ pub struct ControlPlane {
     server: Server,
     parts: Vec<Arc<Part>>,
     client: OnceCell<Client>,
+    pod_network: Port,
     _ports: Vec<Port>,
 }
 
@@ -77,6 +78,7 @@ impl ControlPlane {
         disk::create_dir(&spec.dir)?;
         disk::create_dir(&spec.logs)?;
         let [etcd_port, etcd_peer_port, apiserver_port] = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
+        let pod_network = Port::reserve()?;
         let ca = CertificateAuthority::new(&format!("{} cluster", spec.name))?;
         let serving = ca.issue_with("kubernetes", "kube-apiserver", &["kubernetes.default.svc"])?;
         ca.write(&serving, &spec.dir.join("tls"))?;
@@ -96,6 +98,7 @@ impl ControlPlane {
             etcd: etcd_port.number(),
             etcd_peer: etcd_peer_port.number(),
             apiserver: apiserver_port.number(),
+            pod_network: pod_network.number(),
         };
         Ok(Self {
             name: spec.name.clone(),
@@ -105,6 +108,7 @@ impl ControlPlane {
             kubeconfig,
             server,
             client: OnceCell::new(),
+            pod_network,
             _ports: vec![etcd_port, etcd_peer_port, apiserver_port],
         })
     }
@@ -151,6 +155,11 @@ impl ControlPlane {
     /// Returns the API server's URL and CA certificate.
     pub fn server(&self) -> &Server {
         &self.server
+    }
+
+    /// Returns the address at which a test can respond to the plain HTTP requests that the API server proxies to pods.
+    pub fn pod_network_address(&self) -> String {
+        format!("127.0.0.1:{}", self.pod_network.number())
     }
 
     /// Returns the control plane's processes in start order.

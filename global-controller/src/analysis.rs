@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! scheduler ─▶ providers ─┬─▶ prometheus ─▶ a configured source
+//!                         ├─▶ web ─▶ a configured source
 //!                         └─▶ members ─▶ member_queries ─▶ the agent's providers
 //! ```
 //!
@@ -14,6 +15,7 @@ mod members;
 mod prometheus;
 mod providers;
 pub(crate) mod scheduler;
+mod web;
 
 pub use crate::common::metrics::QueryMetrics;
 pub(crate) use member_queries::MemberQueries;
@@ -22,3 +24,4 @@ pub use prometheus::sources::Sources;
 pub use prometheus_query::{EvalTimes, Labels, QueryFailure, QueryOutput};
 pub(crate) use providers::{Measurer, run_requests};
 pub(crate) use scheduler::run as measure;
+pub(crate) use web::WebSources;

@@ -12,8 +12,9 @@ mod registries;
 pub mod remote;
 pub(crate) mod server;
 pub(crate) mod stateful_set;
+mod web;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) use hub_client::{hub_client, hub_config};
 pub use prometheus::SourceConfig;
 pub use registries::{Registries, RegistryConfig};
 pub use server::{Credentials, HeaderSource, Headers, OAuth2, SecretSource, Server, ServerTls, Username};
+pub use web::WebSourceConfig;
 
 /// The namespace that the charts install into, and the default namespace of the epoch `ConfigMap`.
 const DEFAULT_NAMESPACE: &str = "rollout-system";
@@ -75,6 +77,8 @@ pub struct Settings {
     pub gates: Arc<GateSettings>,
     /// The Prometheus servers that gates may query. The first is the default.
     pub sources: Vec<SourceConfig>,
+    /// The servers that web checks may call, by name.
+    pub web_sources: BTreeMap<String, WebSourceConfig>,
     /// Alert receivers and delivery settings.
     pub alerts: AlertsConfig,
     /// The repositories from which rollouts may use artifacts.
@@ -207,6 +211,7 @@ impl Config {
             store,
             gates,
             prometheus,
+            web,
             alerts,
             registries,
             log,
@@ -242,7 +247,8 @@ impl Config {
             });
         }
         let sources = prometheus::validate(prometheus, &mut problems);
-        let gates = Arc::new(gates::validate(gates, &sources, &mut problems));
+        let web_sources = web::validate(web, &mut problems);
+        let gates = Arc::new(gates::validate(gates, &sources, &web_sources, &mut problems));
         let alerts = alerts::validate(alerts, &mut problems);
         registries.validate(&mut problems);
         let login = dashboard::validate(dashboard, &mut problems);
@@ -264,7 +270,7 @@ impl Config {
                 history,
             },
             store_argument: store_argument.map(str::to_owned),
-            settings: Settings { gates, sources, alerts, registries },
+            settings: Settings { gates, sources, web_sources, alerts, registries },
             log_format: log.format,
         })
     }
@@ -325,6 +331,8 @@ struct ConfigFile {
     gates: gates::Section,
     #[serde(default)]
     prometheus: prometheus::Section,
+    #[serde(default)]
+    web: web::Section,
     #[serde(default)]
     alerts: alerts::Section,
     #[serde(default)]

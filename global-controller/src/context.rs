@@ -7,7 +7,7 @@ use std::sync::Arc;
 use store::Store;
 use tokio::sync::watch;
 
-use crate::analysis::{Measurer, MemberQueries, Sources};
+use crate::analysis::{Measurer, MemberQueries, Sources, WebSources};
 use crate::cache::Caches;
 use crate::cache::hub::artifacts::ArtifactPuller;
 use crate::cache::incidents::Incidents;
@@ -32,6 +32,8 @@ pub(crate) struct Context {
     pub metrics: Arc<Metrics>,
     /// The Prometheus servers that gates may query.
     pub sources: Arc<Sources>,
+    /// The servers that web checks may call.
+    pub web_sources: Arc<WebSources>,
     /// Queries to the members' own Prometheus servers.
     pub member_queries: Arc<MemberQueries>,
     /// True if this replica has had no leader for a while.
@@ -60,6 +62,7 @@ impl Context {
         let incidents = Incidents::new(&metrics, events.clone(), store.leadership());
         let caches = Arc::new(Caches::new(hub_member, settings, incidents));
         Self {
+            web_sources: Arc::new(WebSources::new(Arc::clone(&caches.settings), secrets.clone())),
             artifacts: Arc::new(ArtifactPuller::new(Arc::clone(&caches.settings), secrets)),
             caches,
             sources: Arc::new(sources),
@@ -102,6 +105,7 @@ impl Context {
             store: self.store.clone(),
             metrics: Arc::clone(&self.metrics),
             sources: Arc::clone(&self.sources),
+            web_sources: Arc::clone(&self.web_sources),
             member_queries: Arc::clone(&self.member_queries),
         })
     }

@@ -46,6 +46,8 @@ pub struct Policy {
     pub manifests: ManifestRules,
     /// What analysis Jobs may use.
     pub jobs: JobRules,
+    /// True if web checks may call Services.
+    pub allows_web_checks: bool,
     /// True if the agent must not delete stuck `StatefulSet` pods.
     pub keeps_stuck_pods: bool,
 }
@@ -101,18 +103,32 @@ impl Policy {
 
     /// Checks that an analysis may run this Job, which requires that rollouts can already run code in its namespace.
     pub fn check_job(&self, job: &ObjectRef) -> Option<String> {
-        let namespace = &job.namespace;
         if !self.jobs.enabled {
             return Some(format!("analysis Jobs are disabled; set {} to true", self.jobs_value("enabled")));
         }
+        self.check_analysis_namespace(job)
+    }
+
+    /// Checks that a web check may call this Service. Code that a rollout runs in the namespace could call it too.
+    pub fn check_web(&self, namespace: &str, service: &str) -> Option<String> {
+        if !self.allows_web_checks {
+            let value = self.chart_value("analysis.web.enabled", "analysis.web.enabled");
+            return Some(format!("web checks of Services are disabled; set {value} to true"));
+        }
+        let [api_version, kind, namespace, name] = ["v1", "Service", namespace, service].map(str::to_owned);
+        self.check_analysis_namespace(&ObjectRef { api_version, kind, namespace, name })
+    }
+
+    fn check_analysis_namespace(&self, object: &ObjectRef) -> Option<String> {
+        let namespace = &object.namespace;
         if namespace.is_empty() || *namespace == self.agent_namespace {
-            return Some(format!("analysis Jobs cannot run in namespace '{namespace}'; use another namespace"));
+            return Some(format!("an analysis cannot run in namespace '{namespace}'; use another namespace"));
         }
         if self.manifests.allows_pods(namespace) {
-            return validate_reference(job).or_else(|| self.check_hub_namespace(job, namespace));
+            return validate_reference(object).or_else(|| self.check_hub_namespace(object, namespace));
         }
-        self.check_images_of(job)
-            .map(|reason| format!("a Job needs a namespace in which rollouts can run an image: {reason}"))
+        self.check_images_of(object)
+            .map(|reason| format!("an analysis needs a namespace in which rollouts can run an image: {reason}"))
     }
 
     /// Limits the pod template of an analysis Job to what deploying in the namespace allows (rule 68).

@@ -207,6 +207,9 @@ pub struct CommonOptions {
     /// Defaults to no Jobs, whatever the credentials allow.
     #[arg(long, value_name = "JSON", default_value = "{}")]
     pub analysis_jobs: String,
+    /// Whether web checks may call Services through the API server's service proxy.
+    #[arg(long, value_name = "BOOL", default_value_t = false, action = clap::ArgAction::Set)]
+    pub analysis_web: bool,
     /// Report `StatefulSet` pods that block a rollback or an update instead of deleting them.
     #[arg(long)]
     pub keep_stuck_pods: bool,
@@ -240,6 +243,7 @@ impl CommonOptions {
             image_namespaces: workload_namespaces.into_iter().collect(),
             manifests,
             jobs,
+            allows_web_checks: self.analysis_web,
             keeps_stuck_pods: self.keep_stuck_pods,
         };
         CommonSettings { namespace, process_name: identity, policy, log_lines: self.failure_log_lines }

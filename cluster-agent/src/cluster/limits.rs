@@ -25,6 +25,8 @@ use tokio::sync::Notify;
 pub const MIB: usize = 1 << 20;
 /// The maximum length of a response or watch event. An API server accepts objects of up to 3 MiB.
 const MAX_RESPONSE_BYTES: usize = 8 * MIB;
+/// The maximum length of a response that the API server proxies from a Service. Up to 256 can be in flight.
+const MAX_PROXIED_BYTES: usize = 256 * 1024;
 /// The maximum parsed size of a response or watch event. etcd stores up to 1.5 MiB, and real objects take up to 30
 /// times their length.
 const MAX_PARSED_BYTES: usize = 64 * MIB;
@@ -49,6 +51,9 @@ pub enum LimitError {
     /// One response or watch event is too long.
     #[error("the response is longer than {} MiB", MAX_RESPONSE_BYTES / MIB)]
     Length,
+    /// The response of a Service is too long.
+    #[error("the response is longer than {} KiB", MAX_PROXIED_BYTES / 1024)]
+    ProxiedLength,
     /// One response or watch event would take too much memory.
     #[error("the response would take more than {} MiB of memory once parsed", MAX_PARSED_BYTES / MIB)]
     ParsedSize,

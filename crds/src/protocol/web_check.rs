@@ -129,8 +129,8 @@ impl<'a> ServiceUrl<'a> {
 /// Returns the scheme, the host, the port and the rest of a URL.
 fn split_url(url: &str) -> (&str, &str, Option<&str>, &str) {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let (host, port) = authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port)));
+    let (address, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (host, port) = address.split_once(':').map_or((address, None), |(host, port)| (host, Some(port)));
     (scheme, host, port, path)
 }
 

@@ -84,6 +84,14 @@ prometheus:
   # Secret to mount at `/etc/global-controller/prometheus`, for credential and certificate files.
   filesSecretName: ""
 
+web:
+  # Servers that web checks may call. Each has a `name` and an `address`, below which rollouts can read every path, and
+  # optionally `namespaces`, `methods` (default `[GET]`), `maxConcurrent`, `tls`, `bearerTokenFile`, `basicAuth`,
+  # `secretRef`, `oauth2` and `headers`. Reloaded without a restart.
+  sources: []
+  # Secret to mount at `/etc/global-controller/web`, for credential and certificate files.
+  filesSecretName: ""
+
 alerts:
   # Alertmanagers that receive alerts for failed gates, rollbacks and waiting rollouts. Each has an `address`, and
   # optionally `tls`, `bearerTokenFile`, `basicAuth`, `secretRef`, `oauth2`, `headers` and `timeoutSeconds`. Every
@@ -167,6 +175,10 @@ remoteAgents:
       secrets: []
       # Namespaces in which Jobs may have any pod template, including any ServiceAccount, volume and privilege.
       unrestrictedNamespaces: []
+    web:
+      # Send the GET and POST requests of web checks to Services through the API server's service proxy, in the
+      # namespaces where rollouts may change images or create pods.
+      enabled: false
   # Allow remote agents to delete StatefulSet pods that never became ready, like `stuckPods.delete` in the member chart.
   deleteStuckPods: true
   # Memory that the assignments and API responses of one member may take, in MiB. A member that exceeds it gets the

@@ -139,6 +139,10 @@ analysis:
     secrets: []
     # Namespaces in which Jobs may have any pod template, including any ServiceAccount, volume and privilege.
     unrestrictedNamespaces: []
+  web:
+    # Send the GET and POST requests of web checks to Services through the API server's service proxy, in the
+    # namespaces where rollouts may change images or create pods.
+    enabled: false
 
 traces:
   # OTLP/gRPC endpoint for traces, for example `http://collector.observability:4317`. If empty, tracing is disabled.

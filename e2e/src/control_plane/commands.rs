@@ -22,6 +22,8 @@ pub(super) struct Ports {
     pub etcd_peer: u16,
     /// The API server's secure port.
     pub apiserver: u16,
+    /// The port that receives the API server's plain HTTP requests to pods.
+    pub pod_network: u16,
 }
 
 /// Returns the etcd command. Disables fsync, because no test simulates power loss.
@@ -66,6 +68,9 @@ pub(super) fn apiserver(assets: &Assets, spec: &ControlPlaneSpec, ports: &Ports)
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection".to_owned(),
             "--profiling=false".to_owned(),
         ])
+        // The service proxy refuses loopback addresses, and the addresses of simulated pods are not on this machine.
+        .env("HTTP_PROXY", &format!("http://127.0.0.1:{}", ports.pod_network))
+        .env("NO_PROXY", "localhost")
         // Trade some memory for much less CPU, because many API servers share one machine.
         .env("GOGC", "300");
     // Tests use mutating admission policies instead of webhooks.

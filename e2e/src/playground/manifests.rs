@@ -75,6 +75,7 @@ impl Manifests<'_> {
         values["namespace"] = json!(agent_namespace);
         values["manifests"] = self.options.manifests_value();
         values["analysis"]["jobs"] = self.options.analysis_jobs.clone();
+        values["analysis"]["web"] = self.options.analysis_web.clone();
         // Run one agent per member, regardless of the node count.
         values["nodeSelector"] = json!({"kubernetes.io/hostname": "node-1"});
         // All agents share one Prometheus and query it as if it were local.
@@ -112,6 +113,7 @@ impl Manifests<'_> {
         values["agents"] = json!({"address": agents_urls(&fleet.controllers).join(",")});
         values["remoteAgents"] = json!({"manifests": options.manifests_value(), "replicas": options.remote_agents()});
         values["remoteAgents"]["analysis"]["jobs"] = options.analysis_jobs.clone();
+        values["remoteAgents"]["analysis"]["web"] = options.analysis_web.clone();
         values["inventory"] = options.inventory_value();
         values["dashboard"] = json!({"login": if options.login { "Always" } else { "Exposed" }});
         values["operations"] = json!({"login": false});

@@ -59,6 +59,8 @@ pub struct Options {
     pub cluster_manifests: serde_json::Value,
     /// The `analysis.jobs` value of the agents and of the remote agents.
     pub analysis_jobs: serde_json::Value,
+    /// The `analysis.web` value of the agents and of the remote agents.
+    pub analysis_web: serde_json::Value,
     /// Allows rollouts to set Pod Security labels and to grant any permission that the agent has.
     pub privileged_manifests: bool,
     /// Requires dashboard login even for local users.
@@ -95,6 +97,7 @@ impl Options {
             manifests: Vec::new(),
             cluster_manifests: json!([]),
             analysis_jobs: json!({}),
+            analysis_web: json!({"enabled": false}),
             privileged_manifests: false,
             login: false,
             controller_memory_limit: None,

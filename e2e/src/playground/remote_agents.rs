@@ -50,6 +50,7 @@ impl LocalRemoteAgent {
             .arg(hub.kubeconfig())
             .arg(format!("--manifests={}", options.manifests_value()))
             .arg(format!("--analysis-jobs={}", options.analysis_jobs))
+            .arg(format!("--analysis-web={}", options.analysis_web["enabled"]))
             .arg("--kubeconfig-dir")
             .arg(dir);
         let ready = Readiness::Http { url: format!("http://{operations}/readyz"), ca: None };

@@ -21,7 +21,8 @@ pub async fn printed_values_suffice_with_enroll_and_helm(fleet: &InstalledFleet)
     assert_contains_all(&message, &missing);
 
     let other = "manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: a}}]
-  analysis: {metrics: [{name: smoke, job: {spec: {template: {spec: {serviceAccountName: tester}}}}}]}";
+  analysis: {metrics: [{name: smoke, job: {spec: {template: {spec: {serviceAccountName: tester}}}}},
+    {name: health, web: {url: 'http://app'}, successCondition: result.ok}]}";
     for rollout in [ADD_ON, &rollout_of("other", "clusterSelector: {}", other, "{}")] {
         std::fs::write(fleet.dir().join("rollout.yaml"), rollout).unwrap();
         let commands = format!(
@@ -42,7 +43,7 @@ pub async fn printed_values_suffice_with_enroll_and_helm(fleet: &InstalledFleet)
     hub.ok(&["delete", "csro", "add-on", "--timeout=100s"]).await.unwrap();
 
     assert_contains_all(&fleet.enroll(&fleet.members[0], &[]).await, &["agent applied"]);
-    assert_contains_all(&read_grants(&fleet.members[0]).await, &["shop/tester"]);
+    assert_contains_all(&read_grants(&fleet.members[0]).await, &["shop/tester", r#"["services/proxy"],"verbs""#]);
     assert_eq!(read_grants(&fleet.members[0]).await, read_grants(&fleet.members[1]).await);
 }
 

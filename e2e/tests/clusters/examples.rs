@@ -97,6 +97,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("helm.yaml");
     // `job_analysis.rs` runs this one.
     tested.insert("job-analysis.yaml");
+    // `web_analysis.rs` runs this one.
+    tested.insert("web-analysis.yaml");
     assert_eq!(examples.keys().map(String::as_str).collect::<BTreeSet<_>>(), tested);
     for file in tested {
         assert!(index.contains(&format!("({file})")), "examples/README.md does not link to {file}");

@@ -72,3 +72,4 @@ mod two_members;
 mod unreachable;
 mod untrusted_clients;
 mod variables;
+mod web_analysis;

@@ -34,7 +34,7 @@ const ALL_OPTIONS: [&[&str]; 2] = [
         r#"--set-json=alerts.webhook={"secretRef": {"name": "credentials", "key": "token"}}"#,
     ],
     &[
-        "--set=analysis.jobs.enabled=true,failures.logLines=1,workloads.namespaces={shop}",
+        "--set=analysis.jobs.enabled=true,analysis.web.enabled=true,failures.logLines=1,workloads.namespaces={shop}",
         r#"--set-json=manifests.namespaced=[{"namespace": "shop", "rules": [{"apiGroups": [""], "resources": ["services"]}]}]"#,
     ],
 ];

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use analysis_provider::{Provider as _, run_calls};
+use analysis_provider::Provider as _;
 use crds::{Check, CheckSpec, QueryResult};
-use futures::FutureExt as _;
+use futures::future::join_all;
 use rollout_core::{MeasurementRequest, Query, QueryTarget};
 use store::Store;
 
 use super::members::AgentQueries;
+use super::web::{WebQuery, WebSources};
 use super::{EvalTimes, MemberQueries, SourceQuery, Sources};
 use crate::cache::Caches;
 use crate::common::metrics::Metrics;
@@ -20,10 +21,11 @@ pub(crate) struct Measurer {
     pub store: Store,
     pub metrics: Arc<Metrics>,
     pub sources: Arc<Sources>,
+    pub web_sources: Arc<WebSources>,
     pub member_queries: Arc<MemberQueries>,
 }
 
-/// Returns one result for each query of each request. All requests have the same evaluation time.
+/// Returns one result for each query of each request. All requests have the same rollout and evaluation time.
 pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<QueryResult>> {
     let at = requests.first().map_or(0, |request| request.at);
     let (mut for_agents, mut for_sources, mut checks) = (Vec::new(), Vec::new(), Vec::new());
@@ -33,16 +35,18 @@ pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementReq
             (QueryTarget::Source(source), None) => {
                 for_sources.push(SourceQuery { source, query, times: EvalTimes::At(at) });
             }
-            (QueryTarget::Source(_), Some(check)) => checks.push(async move { run_check(check) }.boxed()),
+            (QueryTarget::Source(_), Some(check)) => checks.push(check),
         }
     }
+    let rollout = checks.first().and_then(|check| measurer.caches.hub.read().rollout(&check.rollout).cloned());
+    let tenant = rollout.map(|rollout| rollout.tenant()).unwrap_or_default();
+    let checks = join_all(checks.into_iter().map(|check| run_check(&measurer.web_sources, &tenant, check)));
     let agents = AgentQueries {
         caches: &measurer.caches,
         pending: &measurer.member_queries,
         metrics: &measurer.metrics.queries,
     };
-    let results =
-        tokio::join!(agents.run(&for_agents, at), measurer.sources.start_all(&for_sources), run_calls(checks));
+    let results = tokio::join!(agents.run(&for_agents, at), measurer.sources.start_all(&for_sources), checks);
     let [mut from_agents, mut from_sources, mut from_checks] = <[_; 3]>::from(results).map(Vec::into_iter);
     let mut next_result = |query: &Query| match (&query.target, &query.check) {
         (QueryTarget::Member(_), _) => from_agents.next(),
@@ -52,9 +56,13 @@ pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementReq
     requests.iter().map(|request| request.queries.iter().filter_map(&mut next_result).collect()).collect()
 }
 
-fn run_check(check: &Check) -> QueryResult {
-    match check.spec {
-        CheckSpec::Web(_) => QueryResult::Failed("web checks are not enabled".to_owned()),
+/// Each provider limits its own concurrency, so that a slow source does not delay the requests to another.
+async fn run_check(web_sources: &WebSources, tenant: &str, check: &Check) -> QueryResult {
+    match &check.spec {
+        CheckSpec::Web(web) => {
+            let query = WebQuery { rollout: &check.rollout, tenant, check: web };
+            web_sources.call(check.operation, &query).await
+        }
         CheckSpec::Job(_) => QueryResult::Failed("only an agent can run a Job".to_owned()),
     }
 }

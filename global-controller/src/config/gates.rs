@@ -1,12 +1,15 @@
 //! The `gates` section: the default gate for rollouts that define none, and the Prometheus origins that rollouts may
 //! reference by address.
 
+use std::collections::BTreeMap;
+
 use std::str::FromStr;
 
 use crds::{GateMode, Percentage, QueryLanguage};
 use rollout_core::{DefaultRate, GateSettings, Origin, Template};
 use serde::Deserialize;
 
+use super::web::WebSourceConfig;
 use super::{Problems, SourceConfig};
 use crate::common::promql;
 
@@ -38,7 +41,12 @@ struct SuccessRateSection {
 
 /// Validates the section. Omitted settings come from [`GateSettings::default`]. `source_configs` lists the Prometheus
 /// servers. The result is only valid if no problems were added.
-pub(super) fn validate(section: Section, source_configs: &[SourceConfig], problems: &mut Problems) -> GateSettings {
+pub(super) fn validate(
+    section: Section,
+    source_configs: &[SourceConfig],
+    web_sources: &BTreeMap<String, WebSourceConfig>,
+    problems: &mut Problems,
+) -> GateSettings {
     let Section { when_unconfigured, success_rate, allowed_prometheus_origins } = section;
     let SuccessRateSection { minimum, good, total, min_requests } = success_rate;
     let default = DefaultRate::default();
@@ -68,7 +76,7 @@ pub(super) fn validate(section: Section, source_configs: &[SourceConfig], proble
         namespaces,
         query_languages,
         allowed_origins,
-        web_sources: [].into(),
+        web_sources: web_sources.iter().map(|(name, source)| (name.clone(), source.namespaces.clone())).collect(),
         success_rate,
     }
 }
@@ -119,6 +127,7 @@ mod tests {
         let settings = validate(
             section,
             &[SourceConfig::new("central", prometheus_query::Address::parse("prometheus:9090", false).unwrap())],
+            &BTreeMap::new(),
             &mut problems,
         );
         (settings, problems.0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))

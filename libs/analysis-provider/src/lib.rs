@@ -2,9 +2,14 @@
 //!
 //! The core decides which measurement is due and what its result means for the run. A provider only takes it.
 
+mod cel_pool;
+pub mod web;
+
 use crds::{CheckOperation, QueryResult};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
+
+pub use cel_pool::run_in_turn;
 
 /// The maximum number of concurrent calls in one batch, which limits the load on the system behind a provider.
 const MAX_CONCURRENT_CALLS: usize = 16;

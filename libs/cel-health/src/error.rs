@@ -36,6 +36,9 @@ pub enum Error {
     /// The evaluation failed, for example because a field is missing or has an unexpected type.
     #[error("{0}")]
     Evaluation(String),
+    /// The result of a condition depends on a macro over an empty list or map.
+    #[error("expression iterates over an empty list or map")]
+    EmptyRange,
     /// The result is not a boolean.
     #[error("expression did not evaluate to a boolean")]
     NotBoolean,

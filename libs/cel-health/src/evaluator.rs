@@ -19,6 +19,8 @@ use crate::{pattern, syntax};
 const TEXT_COST: usize = 256;
 /// The maximum length of an evaluation error in bytes. The library's errors include their operands.
 const MAX_MESSAGE_BYTES: usize = 200;
+/// The function whose error becomes [`Error::EmptyRange`].
+pub(crate) const NONEMPTY_FUNCTION: &str = "@nonempty";
 
 static ENVIRONMENT: LazyLock<Option<Arc<Env>>> = LazyLock::new(|| {
     let mut environment = Env::stdlib();
@@ -27,7 +29,7 @@ static ENVIRONMENT: LazyLock<Option<Arc<Env>>> = LazyLock::new(|| {
 });
 
 /// A function that receives its arguments without a copy.
-type Function =
+pub(crate) type Function =
     Box<dyn for<'c, 'v> Fn(&mut FunctionContext<'c, 'v>) -> Result<CowVal<'c, 'v>, ExecutionError> + Send + Sync>;
 
 /// Evaluates expressions with an object's top-level fields as variables.
@@ -38,25 +40,29 @@ pub(crate) struct Evaluator<'a> {
 }
 
 impl<'a> Evaluator<'a> {
-    pub(crate) fn new(object: &'a Value, meter: &Meter) -> Result<Self, Error> {
+    pub(crate) fn new(object: &'a Value, meter: &Meter, mut functions: Vec<(&str, Function)>) -> Result<Self, Error> {
         let mut context = Context::with_env(ENVIRONMENT.clone().ok_or(Error::Internal)?);
         let charges = Usage::FUNCTIONS.map(|(usage, name)| (name, charge_function(usage, meter.clone())));
-        for (name, function) in charges.into_iter().chain([(pattern::FUNCTION, matches_function(meter.clone()))]) {
+        functions.push((pattern::FUNCTION, matches_function(meter.clone())));
+        for (name, function) in charges.into_iter().chain(functions) {
             context.add_function(name, function).map_err(|_| Error::Internal)?;
         }
         Ok(Self { object, context, meter: meter.clone() })
     }
 
     /// Parses and evaluates an expression.
-    pub(crate) fn is_true(&mut self, text: &str) -> Result<bool, Error> {
+    pub(crate) fn is_true(&mut self, text: &str, parse: fn(&str) -> Result<IdedExpr, Error>) -> Result<bool, Error> {
         self.meter.charge(text.len().saturating_mul(TEXT_COST)).map_err(|_| Error::TooCostly)?;
-        let mut expression = syntax::parse(text)?;
+        let mut expression = parse(text)?;
         self.bind_variables(&mut expression).map_err(|_| Error::TooCostly)?;
         instrument(&mut expression);
         match cel::Value::resolve_val(&expression, &self.context) {
             // Check the limit first, because `||`, `&&`, `all` and `exists` can discard an error.
             _ if self.meter.remaining() == 0 => Err(Error::TooCostly),
             Ok(value) => value.downcast_ref::<CelBool>().map(|flag| *flag.inner()).ok_or(Error::NotBoolean),
+            Err(ExecutionError::FunctionError { function, .. }) if function == NONEMPTY_FUNCTION => {
+                Err(Error::EmptyRange)
+            }
             Err(error) => Err(Error::Evaluation(format_error(&error))),
         }
     }

@@ -1,10 +1,11 @@
 //! Custom health checks written in CEL. The hub validates them before it updates any member, and the agents evaluate
-//! them against objects.
+//! them against objects. The conditions of web checks use the same evaluator.
 //!
 //! Anyone who can write a rollout can write any expression, so every stage has a bound (ADR 27). `syntax` limits the
 //! length, the depth and the functions. `instrument` makes each operation pay for its operands according to `cost`. The
 //! CEL library runs on a dedicated thread, where a panic becomes an ordinary error.
 
+mod condition;
 mod cost;
 mod error;
 mod evaluator;
@@ -17,6 +18,7 @@ use std::thread;
 use crds::HealthCheckExpr;
 use serde_json::Value;
 
+pub use condition::Reference;
 use cost::{MIB, Meter};
 pub use error::Error;
 use error::{CHECK_COST_LIMIT, TOTAL_COST_LIMIT};
@@ -90,7 +92,7 @@ pub fn validate(checks: &[HealthCheckExpr]) -> Vec<ValidationError> {
 pub fn evaluate(check: &HealthCheckExpr, object: &Value, budget: &mut Budget) -> Result<Health, Error> {
     let limit = budget.remaining.min(CHECK_COST_LIMIT);
     let meter = Meter::new(limit);
-    let result = run_isolated(|| evaluate_in_order(check, Evaluator::new(object, &meter)?));
+    let result = run_isolated(|| evaluate_in_order(check, Evaluator::new(object, &meter, Vec::new())?));
     budget.remaining -= limit - meter.remaining();
     match result {
         Err(Error::TooCostly) if limit < CHECK_COST_LIMIT => Err(Error::BudgetExhausted),
@@ -98,11 +100,30 @@ pub fn evaluate(check: &HealthCheckExpr, object: &Value, budget: &mut Budget) ->
     }
 }
 
+/// Parses a condition and returns the variables and fields that it reads.
+///
+/// # Errors
+///
+/// Fails if the condition is invalid.
+pub fn find_references(condition: &str) -> Result<Vec<Reference>, Error> {
+    run_isolated(|| Ok(condition::references(&mut syntax::parse(condition)?)))
+}
+
+/// Evaluates a condition with the fields of the object `variables` as its variables. It blocks like [`evaluate`].
+///
+/// # Errors
+///
+/// Fails like [`evaluate`], and with [`Error::EmptyRange`] if the result depends on a macro that has no items.
+pub fn evaluate_condition(condition: &str, variables: &Value) -> Result<bool, Error> {
+    let meter = Meter::new(CHECK_COST_LIMIT);
+    run_isolated(|| Evaluator::new(variables, &meter, condition::functions())?.is_true(condition, condition::parse))
+}
+
 fn evaluate_in_order(check: &HealthCheckExpr, mut evaluator: Evaluator<'_>) -> Result<Health, Error> {
     let expressions =
         [(&check.in_progress, Health::InProgress), (&check.failed, Health::Failed), (&check.current, Health::Current)];
     for (text, health) in expressions {
-        if !text.is_empty() && evaluator.is_true(text)? {
+        if !text.is_empty() && evaluator.is_true(text, syntax::parse)? {
             return Ok(health);
         }
     }

@@ -21,7 +21,7 @@ use kube::config::AuthInfo;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
-use tower::retry::RetryLayer;
+use tower::retry::{Policy, RetryLayer};
 use tower::util::{BoxCloneSyncService, BoxService};
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
@@ -37,6 +37,31 @@ pub type Service = BoxService<Request<Body>, Response<Box<DynBody>>, BoxError>;
 /// Opens a connection to the server, directly or through a proxy.
 type Dialer = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 type Pool = hyper_util::client::legacy::Client<TimeoutConnector<HttpsConnector<Dialer>>, Body>;
+
+/// A request extension for a request that the API server proxies to a workload. The status of the response is the
+/// workload's, so the client does not retry, renew its credentials or report a redirect.
+#[derive(Clone, Copy, Debug)]
+pub struct ProxiedRequest;
+
+/// Retries all requests except a [`ProxiedRequest`].
+#[derive(Clone)]
+struct ApiServerRetry(RetryPolicy);
+
+impl<B> Policy<Request<Body>, Response<B>, BoxError> for ApiServerRetry {
+    type Future = tokio::time::Sleep;
+
+    fn retry(
+        &mut self,
+        request: &mut Request<Body>,
+        result: &mut Result<Response<B>, BoxError>,
+    ) -> Option<Self::Future> {
+        if request.extensions().get::<ProxiedRequest>().is_some() { None } else { self.0.retry(request, result) }
+    }
+
+    fn clone_request(&mut self, request: &Request<Body>) -> Option<Request<Body>> {
+        Policy::<_, Response<B>, _>::clone_request(&mut self.0, request)
+    }
+}
 
 /// Returns the builder of a client. Runs the user's exec plugin, if any, but sends no request.
 ///
@@ -64,7 +89,7 @@ fn build(config: Config, credentials: Credentials) -> Result<ClientBuilder<Servi
     let headers = config.extra_headers_layer().map_err(|error| Error(format!("invalid user.as: {error}")))?;
     let stack = ServiceBuilder::new()
         .layer(config.base_uri_layer())
-        .option_layer(config.default_retry.then(|| RetryLayer::new(RetryPolicy::server_retry())))
+        .option_layer(config.default_retry.then(|| RetryLayer::new(ApiServerRetry(RetryPolicy::server_retry()))))
         .layer(headers);
     let namespace = config.default_namespace.clone();
     let (now, lifetime) = (Instant::now(), credentials.lifetime);
@@ -102,7 +127,12 @@ impl Transport {
             None => tokio::spawn(Arc::clone(&self).renew()).await??,
         };
         request.headers_mut().extend(session.authorization.clone().map(|value| (AUTHORIZATION, value)));
+        let is_proxied = request.extensions().get::<ProxiedRequest>().is_some();
         let response = session.pool.request(request).await.map_err(|error| self.describe(error))?;
+        let response = response.map(|body| Box::new(body.map_err(BoxError::from)) as Box<DynBody>);
+        if is_proxied {
+            return Ok(response);
+        }
         if response.status() == StatusCode::UNAUTHORIZED {
             self.state.lock().await.lifetime = Duration::ZERO;
             if let Some(expiry) = session.certificate_expiry.filter(|expiry| *expiry < Timestamp::now()) {
@@ -121,7 +151,7 @@ impl Transport {
             let advice = "Redirects are not followed; set cluster.server to the API server's own address";
             return Err(Error(format!("the server redirects to {host} ({status}). {advice}")).into());
         }
-        Ok(response.map(|body| Box::new(body.map_err(BoxError::from)) as Box<DynBody>))
+        Ok(response)
     }
 
     async fn renew(self: Arc<Self>) -> Result<Arc<Session>, Error> {

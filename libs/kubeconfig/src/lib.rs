@@ -9,7 +9,7 @@ mod credentials;
 mod file;
 mod tls;
 
-pub use client::{Service, connect, connect_with_token};
+pub use client::{ProxiedRequest, Service, connect, connect_with_token};
 pub use context::{load, select_context, to_config};
 pub use file::{parse, read};
 

@@ -176,3 +176,15 @@ fn rule_47_role_or_binding_that_a_rollback_could_not_restore_is_not_changed() {
         assert_eq!(escalating.check_restore(object, live, bound), None);
     }
 }
+
+#[test]
+fn rule_69_web_checks_need_the_value_and_a_namespace_for_workloads() {
+    let disabled = Policy { agent_namespace: "agent".to_owned(), ..Policy::default() };
+    assert!(disabled.check_web("shop", "app").unwrap().contains("analysis.web.enabled"));
+    let enabled = Policy { allows_web_checks: true, ..disabled };
+    assert_eq!(enabled.check_web("shop", "app"), None);
+    for namespace in ["", "agent", "kube-system", "rollout-members", "shop/../bank"] {
+        assert!(enabled.check_web(namespace, "app").is_some(), "{namespace}");
+    }
+    assert!(Policy { image_namespaces: ["bank".to_owned()].into(), ..enabled }.check_web("shop", "app").is_some());
+}

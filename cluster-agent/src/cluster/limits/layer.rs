@@ -10,8 +10,8 @@ use futures::{StreamExt as _, stream};
 use tower::{Layer, Service};
 
 use super::{
-    BUFFER_COPIES, LimitError, MAX_PARSED_BYTES, MAX_RESPONSE_BYTES, count_request, report, reserve_buffer,
-    reserve_parsed,
+    BUFFER_COPIES, LimitError, MAX_PARSED_BYTES, MAX_PROXIED_BYTES, MAX_RESPONSE_BYTES, count_request, report,
+    reserve_buffer, reserve_parsed,
 };
 
 /// The length at which the body of an error response is cut. The status code is kept. Only a validation error that
@@ -60,6 +60,7 @@ where
 
     fn call(&mut self, request: Request<RequestBody>) -> Self::Future {
         let uri = request.uri().clone();
+        let is_proxied = request.extensions().get::<kubeconfig::ProxiedRequest>().is_some();
         let response = self.0.call(request);
         // The client calls this function in a background task, but the requesting task polls the future and the body.
         // Only they see that task's scope.
@@ -68,7 +69,9 @@ where
             let (parts, body) = response.await.map_err(Into::into)?.into_parts();
             let chunks = Body::new(body).into_data_stream();
             let is_error = parts.status.is_client_error() || parts.status.is_server_error();
-            let body = if !is_error && parameter(&uri, "watch").is_some() {
+            let body = if is_proxied {
+                Body::from(read_proxied_body(chunks).await?)
+            } else if !is_error && parameter(&uri, "watch").is_some() {
                 limit_events(uri, chunks)
             } else {
                 Body::from(read_body(&uri, chunks, is_error).await?)
@@ -94,6 +97,19 @@ async fn read_body(uri: &Uri, mut chunks: BodyDataStream, is_error: bool) -> Res
         }
     }
     check_parsed_size(uri, &body).and_then(reserve_parsed).map_err(|exceeded| fail(uri, exceeded))?;
+    Ok(body)
+}
+
+/// Reads the response of a Service. A tenant controls it, so an excess is not reported as a problem of the member.
+async fn read_proxied_body(mut chunks: BodyDataStream) -> Result<Vec<u8>, BoxError> {
+    let mut body = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(axum::Error::into_inner)?;
+        if body.len() + chunk.len() > MAX_PROXIED_BYTES {
+            return Err(LimitError::ProxiedLength.into());
+        }
+        append(&mut body, &chunk)?;
+    }
     Ok(body)
 }
 

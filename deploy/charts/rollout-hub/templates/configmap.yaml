@@ -82,6 +82,9 @@ data:
     prometheus:
       sources:
         {{- toYaml .Values.prometheus.sources | nindent 8 }}
+    web:
+      sources:
+        {{- toYaml .Values.web.sources | nindent 8 }}
     alerts:
       alertmanagers:
         {{- toYaml .Values.alerts.alertmanagers | nindent 8 }}

@@ -92,7 +92,7 @@ rules:
   verbs: [create]
 {{- end }}
 {{- $secrets := list }}
-{{- range concat .Values.prometheus.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) }}
+{{- range concat .Values.prometheus.sources .Values.web.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) }}
 {{- $references := list .secretRef (.oauth2 | default dict).clientSecretRef }}
 {{- range .headers }}
 {{- if kindIs "map" . }}{{ $references = append $references .secretRef }}{{ end }}

@@ -235,6 +235,7 @@ spec:
   {{- end }}
   - {{ printf "--manifests=%s" (toJson .Values.remoteAgents.manifests) | squote }}
   - {{ printf "--analysis-jobs=%s" (toJson .Values.remoteAgents.analysis.jobs) | squote }}
+  - --analysis-web={{ .Values.remoteAgents.analysis.web.enabled }}
   {{- if not .Values.remoteAgents.deleteStuckPods }}
   - --keep-stuck-pods
   {{- end }}

@@ -153,6 +153,11 @@ containers:
     mountPath: /etc/global-controller/prometheus
     readOnly: true
   {{- end }}
+  {{- if .Values.web.filesSecretName }}
+  - name: web
+    mountPath: /etc/global-controller/web
+    readOnly: true
+  {{- end }}
   {{- if .Values.alerts.filesSecretName }}
   - name: alerts
     mountPath: /etc/global-controller/alerts
@@ -197,6 +202,12 @@ volumes:
 {{- end }}
 {{- with .Values.prometheus.filesSecretName }}
 - name: prometheus
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 288 # 0440 in decimal, because YAML 1.2 does not parse 0440 as octal
+{{- end }}
+{{- with .Values.web.filesSecretName }}
+- name: web
   secret:
     secretName: {{ quote . }}
     defaultMode: 288 # 0440 in decimal, because YAML 1.2 does not parse 0440 as octal

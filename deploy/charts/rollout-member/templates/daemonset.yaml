@@ -57,6 +57,7 @@ containers:
   - --controller-namespace={{ include "rollout-member.controllerNamespace" . }}
   - {{ printf "--manifests=%s" (toJson .Values.manifests) | squote }}
   - {{ printf "--analysis-jobs=%s" (toJson .Values.analysis.jobs) | squote }}
+  - --analysis-web={{ .Values.analysis.web.enabled }}
   {{- if not .Values.stuckPods.delete }}
   - --keep-stuck-pods
   {{- end }}

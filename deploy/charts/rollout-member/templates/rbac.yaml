@@ -1,9 +1,18 @@
 {{- include "rollout-member.completeValues" . -}}
-{{- /* Permissions to assess workload health, run analysis Jobs and delete stuck pods. */ -}}
+{{- /* Permissions to assess workload health, run analyses and delete stuck pods. */ -}}
 {{- define "rollout-member.healthRules" -}}
 - apiGroups: [apps]
   resources: [deployments, statefulsets, daemonsets]
   verbs: [get, list, watch]
+{{- if .Values.analysis.web.enabled }}
+# Web checks read a Service's type and ports, and send GET and POST requests to it.
+- apiGroups: [""]
+  resources: [services]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [services/proxy]
+  verbs: [get, create]
+{{- end }}
 {{- if .Values.analysis.jobs.enabled }}
 # An admission policy restricts the writes to analysis Jobs.
 - apiGroups: [batch]

@@ -69,3 +69,4 @@ mod steps;
 mod time;
 mod validation;
 mod variables;
+mod web_checks;

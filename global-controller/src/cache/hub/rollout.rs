@@ -392,10 +392,26 @@ fn address_problem(field: &str, analysis: &Analysis) -> Option<Problem> {
     Some(Problem { field: format!("{field}.prometheus.address"), value, message, scope: ProblemScope::Field })
 }
 
+/// Returns the problems of an analysis or template that the core cannot find, and that no configuration changes.
+fn analysis_problems(field: &str, analysis: &Analysis) -> Vec<Problem> {
+    let conditions = analysis.checks().filter_map(|(name, check)| {
+        let crds::CheckSpec::Web(web) = check else { return None };
+        let value = web.success_condition.clone();
+        let message = analysis_provider::web::parse_condition(&rollout_core::with_example_values(&value)).err()?;
+        Some(Problem {
+            field: format!("{field}.metrics[{name}].successCondition"),
+            value,
+            message,
+            scope: ProblemScope::Field,
+        })
+    });
+    address_problem(field, analysis).into_iter().chain(conditions).collect()
+}
+
 fn validate_rollout(object: &ClusterScopeRollout, bundle: Option<&ManifestBundle>) -> Result<Rollout, Vec<Problem>> {
     let rollout = validate_with_artifact(object, bundle)?;
     let mut problems: Vec<Problem> =
-        rollout.pipeline.analyses().filter_map(|(field, analysis)| address_problem(&field, analysis)).collect();
+        rollout.pipeline.analyses().flat_map(|(field, analysis)| analysis_problems(&field, analysis)).collect();
     problems.extend(cel_health::validate(&object.spec.health_check_exprs).into_iter().map(|error| Problem {
         field: format!("spec.healthCheckExprs{}", error.field),
         value: error.value,

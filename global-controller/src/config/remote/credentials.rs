@@ -52,6 +52,8 @@ pub(crate) enum Error {
 pub enum CredentialPurpose {
     /// Querying metrics.
     Prometheus,
+    /// Sending the requests of web checks.
+    Web,
     /// Sending and receiving alerts.
     Alertmanager,
     /// Pulling artifacts.
@@ -62,6 +64,7 @@ impl CredentialPurpose {
     fn label_value(self) -> &'static str {
         match self {
             Self::Prometheus => "prometheus",
+            Self::Web => "web",
             Self::Alertmanager => "alertmanager",
             Self::Registry => "registry",
         }

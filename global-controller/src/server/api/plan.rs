@@ -246,6 +246,8 @@ async fn run_preflight(
     let (mut sources, mut queries_members) = (BTreeSet::new(), false);
     for query in requests.iter().flat_map(|request| &request.queries) {
         match &query.target {
+            // The dry run of a check sends nothing to its source.
+            QueryTarget::Source(_) if query.check.is_some() => {}
             QueryTarget::Source(source) => drop(sources.insert(source)),
             QueryTarget::Member(_) => queries_members = true,
         }

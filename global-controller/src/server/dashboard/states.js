@@ -98,7 +98,7 @@ const WAITING_TITLES = {
   Approval: "Waiting for approval",
   Soak: "Soak after the last step",
   SourceMissing: "Analysis source not found",
-  SourceNotAllowed: "Prometheus source not allowed",
+  SourceNotAllowed: "Analysis source not allowed",
   AddressNotAllowed: "Prometheus address not allowed",
   Measurement: "Waiting for measurements",
   GateFailed: "Gate failed",

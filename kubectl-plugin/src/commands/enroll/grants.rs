@@ -3,7 +3,7 @@
 //! This mirrors `rbac-manifests.yaml` and `admission.yaml` of the chart. A cluster test compares the two.
 
 use crds::permissions::jobs::JobRules;
-use crds::permissions::{ManifestRules, POD_RESOURCES, Rule, rbac};
+use crds::permissions::{ManifestRules, POD_RESOURCES, Rule, SYSTEM_NAMESPACE, rbac};
 use serde_json::{Value, json};
 
 /// The annotation of the scope policy that holds the chart values for the agent's permissions, as JSON.
@@ -27,6 +27,8 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
         let has_pods = |rules: &[Rule]| rules.iter().flat_map(Rule::pairs).any(|pair| POD_RESOURCES.contains(&pair));
         let with_pods = rules.namespaced.iter().filter(|entry| has_pods(&entry.rules));
         set_variable(object, "podNamespaces", &with_pods.map(|entry| entry.namespace.as_str()).collect());
+        let lists_system = rules.namespaced.iter().any(|entry| entry.namespace == SYSTEM_NAMESPACE);
+        set_variable(object, "listsKubeSystem", &lists_system.into());
         set_variable(object, "hasClusterPodRule", &has_pods(&rules.cluster.rules).into());
         for variable in list_at(object, "/spec/variables").filter(|variable| variable["name"] == "manifestsEnabled") {
             variable["expression"] = json!(enabled_expression(rules));
@@ -63,28 +65,48 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
 
 /// Adds the `analysis.jobs` value to the objects that the chart renders without it.
 pub(super) fn add_job_grants(objects: &mut [Value], jobs: &JobRules) {
+    let rules = [json!({"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "create", "delete"]})];
     for object in objects {
-        for argument in list_at(object, "/spec/template/spec/containers/0/args") {
-            if argument.as_str().is_some_and(|text| text.starts_with("--analysis-jobs=")) {
-                *argument = json!(format!("--analysis-jobs={}", json!(jobs)));
-            }
-        }
+        set_argument(object, "--analysis-jobs=", &json!(jobs));
         set_variable(object, "jobsEnabled", &json!(jobs.enabled));
         set_variable(object, "jobSecrets", &json!(jobs.secrets));
         set_variable(object, "jobServiceAccounts", &json!(jobs.service_accounts));
         set_variable(object, "unrestrictedNamespaces", &json!(jobs.unrestricted_namespaces));
-        if let Some(Ok(mut values)) =
-            object["metadata"]["annotations"][VALUES_ANNOTATION].as_str().map(serde_json::from_str::<Value>)
-        {
-            values["analysis"]["jobs"] = json!(jobs);
-            object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(values.to_string());
-        }
-        let is_agent_role = object["kind"] == "ClusterRole" && object["metadata"]["name"] == "cluster-agent";
-        if let Some(Value::Array(rules)) = object.get_mut("rules").filter(|_| is_agent_role && jobs.enabled) {
-            rules.insert(
-                1,
-                json!({"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["get", "create", "delete"]}),
-            );
+        add_analysis_value(object, "jobs", &json!(jobs), &rules);
+    }
+}
+
+/// Adds `analysis.web.enabled: true` to the objects that the chart renders without it.
+pub(super) fn add_web_grants(objects: &mut [Value]) {
+    let rules = [
+        json!({"apiGroups": [""], "resources": ["services"], "verbs": ["get"]}),
+        json!({"apiGroups": [""], "resources": ["services/proxy"], "verbs": ["get", "create"]}),
+    ];
+    for object in objects {
+        set_argument(object, "--analysis-web=", &json!(true));
+        add_analysis_value(object, "web", &json!({"enabled": true}), &rules);
+    }
+}
+
+/// Records the value of a provider, and gives the agent the provider's RBAC `rules` if the value enables it.
+fn add_analysis_value(object: &mut Value, provider: &str, value: &Value, rules: &[Value]) {
+    if let Some(Ok(mut values)) =
+        object["metadata"]["annotations"][VALUES_ANNOTATION].as_str().map(serde_json::from_str::<Value>)
+    {
+        values["analysis"][provider] = value.clone();
+        object["metadata"]["annotations"][VALUES_ANNOTATION] = json!(values.to_string());
+    }
+    let is_agent_role = object["kind"] == "ClusterRole" && object["metadata"]["name"] == "cluster-agent";
+    if let Some(Value::Array(current)) = object.get_mut("rules").filter(|_| is_agent_role && value["enabled"] == true) {
+        current.splice(1..1, rules.iter().cloned());
+    }
+}
+
+/// Sets the value of the agent's argument that starts with `prefix`.
+fn set_argument(object: &mut Value, prefix: &str, value: &Value) {
+    for argument in list_at(object, "/spec/template/spec/containers/0/args") {
+        if argument.as_str().is_some_and(|text| text.starts_with(prefix)) {
+            *argument = json!(format!("{prefix}{value}"));
         }
     }
 }

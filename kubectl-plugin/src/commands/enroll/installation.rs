@@ -9,7 +9,7 @@ use crds::permissions::jobs::JobRules;
 use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
-use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants};
+use super::grants::{VALUES_ANNOTATION, add_grants, add_job_grants, add_web_grants};
 use crate::arguments::{Connection, EnrollArguments};
 use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
@@ -162,6 +162,9 @@ impl Installation {
         if let Some(value) = values.pointer("/analysis/jobs") {
             let jobs = JobRules::parse(&value.to_string()).map_err(|error| anyhow!("analysis.jobs: {error}"))?;
             add_job_grants(&mut objects, &jobs);
+        }
+        if values["analysis"]["web"]["enabled"] == true {
+            add_web_grants(&mut objects);
         }
         Ok(objects)
     }

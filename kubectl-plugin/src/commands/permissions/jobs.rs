@@ -1,4 +1,4 @@
-//! Computes the `analysis.jobs` value for the Jobs of rollouts and of their analysis templates. No I/O.
+//! Computes the `analysis` value for the checks of rollouts and of their analysis templates. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,6 +62,14 @@ impl JobRequirements {
         }
         // Names from the input end up in CEL expressions.
         parse(&json!(rules)).map(|rules| Some(json!(rules)))
+    }
+
+    /// Returns whether an analysis or a template in the input has a web check that agents run.
+    pub fn calls_services(&self) -> bool {
+        let analyses = self.analyses.iter().map(|(analysis, _)| analysis).chain(self.templates.values());
+        let mut checks =
+            analyses.flat_map(|analysis| items(&analysis["metrics"])).filter_map(|metric| metric.get("web"));
+        checks.any(|web| web["source"].is_null())
     }
 
     /// Returns the namespace and the pod template of each Job.

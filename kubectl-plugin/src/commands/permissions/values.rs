@@ -101,6 +101,10 @@ impl Requirements {
         if let Some(jobs) = self.jobs.extend(current, &rules, &mut warnings)? {
             *value_at(values, path)? = jobs;
         }
+        if self.jobs.calls_services() {
+            let path = if agentless { "remoteAgents.analysis.web.enabled" } else { "analysis.web.enabled" };
+            *value_at(values, path)? = json!(true);
+        }
         if self.is_on_hub {
             warnings.push("a workload has location Hub, so the agent on the hub needs these values".to_owned());
         }

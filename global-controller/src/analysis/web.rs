@@ -1,0 +1,187 @@
+//! The provider for web checks of the servers in `web.sources` (rule 69).
+//!
+//! The core checks a source's namespaces each time that it renders a request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use analysis_provider::Provider;
+use analysis_provider::web::{check_condition, evaluate_response, request_headers, with_timeout};
+use crds::{QueryResult, WebCheck, WebMethod};
+use parking_lot::Mutex;
+use reqwest::header::{CONTENT_LENGTH, HeaderMap};
+use reqwest::{Client, StatusCode};
+use tokio::sync::Semaphore;
+
+use crate::cache::SharedSettings;
+use crate::common::fair_pool::NamedSemaphores;
+use crate::config::remote::{CredentialPurpose, RequestError, Secrets, ServerClient};
+use crate::config::{HeaderSource, WebSourceConfig};
+
+/// The maximum length of a response. A condition could not read much more within its cost limit.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+/// The time that a request may wait for its turn. By default, it fits 1,000 members at 200ms each.
+const QUEUE_TIMEOUT: Duration = Duration::from_mins(1);
+/// The length below which a value is not redacted, because it would also match ordinary parts of a response.
+const MIN_SECRET_BYTES: usize = 8;
+
+/// A web check of a rollout.
+pub(super) struct WebQuery<'a> {
+    pub rollout: &'a str,
+    /// Identifies the rollouts that share a part of each source's capacity.
+    pub tenant: &'a str,
+    pub check: &'a WebCheck,
+}
+
+/// The clients of the configured web sources.
+pub(crate) struct WebSources {
+    settings: Arc<SharedSettings>,
+    secrets: Secrets,
+    /// Created on first use, and replaced when their configuration changes.
+    by_name: Mutex<BTreeMap<String, Arc<Source>>>,
+}
+
+struct Source {
+    config: WebSourceConfig,
+    client: ServerClient,
+    permits: Semaphore,
+    /// A tenant gets at most half of the permits, so that its slow requests leave room for those of others.
+    tenant_permits: NamedSemaphores,
+}
+
+/// A request that its source allows.
+struct SourceRequest {
+    source: Arc<Source>,
+    url: String,
+    headers: HeaderMap,
+}
+
+impl<'q> Provider<WebQuery<'q>> for WebSources {
+    async fn start(&self, &WebQuery { rollout, tenant, check }: &WebQuery<'q>) -> QueryResult {
+        let measure = async {
+            let request = self.prepare_request(check)?;
+            let Source { permits, tenant_permits, .. } = &*request.source;
+            let turn = async { (tenant_permits.get(tenant).acquire_owned().await, permits.acquire().await) };
+            // The permits are held during the evaluation, so they also limit the number of bodies in memory.
+            let _permits = tokio::time::timeout(QUEUE_TIMEOUT, turn).await.map_err(|_| {
+                QueryResult::Unavailable(
+                    "timed out waiting for other requests to the source; raise its maxConcurrent".to_owned(),
+                )
+            })?;
+            let (status, body) =
+                with_timeout(Duration::from_secs(check.timeout_seconds.into()), Box::pin(request.send(check))).await?;
+            Ok(evaluate_response(rollout, check, status, body).await)
+        };
+        measure.await.unwrap_or_else(|error| error)
+    }
+
+    /// Loads the credentials, but sends nothing to the source.
+    async fn dry_run(&self, &WebQuery { rollout, check, .. }: &WebQuery<'q>) -> QueryResult {
+        let verify = async {
+            self.prepare_request(check)?.source.client.authorize().await.map_err(to_result)?;
+            Ok(check_condition(rollout, check).await)
+        };
+        with_timeout(QUEUE_TIMEOUT, verify).await.unwrap_or_else(|error| error)
+    }
+}
+
+impl WebSources {
+    pub fn new(settings: Arc<SharedSettings>, secrets: Secrets) -> Self {
+        Self { settings, secrets, by_name: Mutex::default() }
+    }
+
+    /// Returns a source as it is configured now.
+    fn find_source(&self, name: &str) -> Option<Arc<Source>> {
+        let (mut by_name, settings) = (self.by_name.lock(), self.settings.get());
+        by_name.retain(|name, source| settings.web_sources.get(name) == Some(&source.config));
+        let config = settings.web_sources.get(name)?;
+        let source = by_name.entry(name.to_owned()).or_insert_with(|| {
+            Arc::new(Source {
+                config: config.clone(),
+                client: ServerClient::new(&config.server, self.secrets.clone(), CredentialPurpose::Web),
+                permits: Semaphore::new(config.max_concurrent),
+                tenant_permits: NamedSemaphores::new(config.max_concurrent.div_ceil(2)),
+            })
+        });
+        Some(Arc::clone(source))
+    }
+
+    fn prepare_request(&self, check: &WebCheck) -> Result<SourceRequest, QueryResult> {
+        let name = check.source.as_deref().unwrap_or_default();
+        let reject = |problem: &str| QueryResult::Failed(format!("web source \"{name}\" {problem}"));
+        let source = self.find_source(name).ok_or_else(|| reject("is not in web.sources"))?;
+        let WebSourceConfig { server, methods, .. } = &source.config;
+        if !methods.contains(&check.method) {
+            return Err(reject(&format!("does not allow {}; add it to the source's methods", check.method.as_str())));
+        }
+        if let Some(key) = server.headers.0.keys().find(|key| check.headers.iter().any(|header| header.has_name(key))) {
+            return Err(reject(&format!("sets the header {key}; remove it from web.headers")));
+        }
+        let path =
+            crds::encode_web_path(&check.url).map_err(|error| QueryResult::Failed(format!("web.url {error}")))?;
+        let address = if path.starts_with('/') { server.address.trim_end_matches('/') } else { &server.address };
+        Ok(SourceRequest { url: format!("{address}{path}"), headers: request_headers(check)?, source })
+    }
+}
+
+impl SourceRequest {
+    async fn send(&self, check: &WebCheck) -> Result<(StatusCode, Vec<u8>), QueryResult> {
+        let build = |client: &Client| {
+            let request = match check.method {
+                WebMethod::Get => client.get(&self.url),
+                // Some servers require the length of an empty body.
+                WebMethod::Post => {
+                    client.post(&self.url).header(CONTENT_LENGTH, check.body.len()).body(check.body.clone())
+                }
+            };
+            request.headers(self.headers.clone())
+        };
+        let mut secrets = self.source.secret_values().await?;
+        let mut response = self.source.client.send(build).await.map_err(to_result)?;
+        let status = response.status();
+        // These concern the hub and not the revision, even if the condition uses `statusCode`.
+        if matches!(status.as_u16(), 401 | 403 | 407 | 429) {
+            return Err(QueryResult::Unavailable(format!("the source rejected the request: HTTP {status}")));
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| to_result(error.into()))? {
+            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+                return Err(QueryResult::Failed(format!(
+                    "the response is longer than {} MiB",
+                    MAX_RESPONSE_BYTES >> 20
+                )));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        // If a server echoes the request, neither the condition nor the evidence may see the credentials. They can have
+        // been renewed during the request. A body that is not UTF-8 is not JSON, so nothing reads it.
+        secrets.extend(self.source.secret_values().await?);
+        let redact = |text| secrets.iter().fold(text, |text: String, secret| text.replace(secret, "REDACTED"));
+        Ok((
+            status,
+            String::from_utf8(body).map_or_else(std::string::FromUtf8Error::into_bytes, |text| redact(text).into()),
+        ))
+    }
+}
+
+impl Source {
+    /// Returns the current credentials without a scheme such as `Bearer`.
+    async fn secret_values(&self) -> Result<Vec<String>, QueryResult> {
+        let mut headers = self.client.authorize().await.map_err(to_result)?.headers;
+        for (name, value) in &self.config.server.headers.0 {
+            if matches!(value, HeaderSource::Literal(_)) {
+                headers.remove(name);
+            }
+        }
+        let words = headers.values().filter_map(|value| value.to_str().ok()).flat_map(str::split_whitespace);
+        Ok(words.filter(|word| word.len() >= MIN_SECRET_BYTES).map(str::to_owned).collect())
+    }
+}
+
+fn to_result(error: RequestError) -> QueryResult {
+    match error {
+        RequestError::Outage(message) => QueryResult::Unavailable(message),
+        RequestError::Misconfigured(message) => QueryResult::Failed(message),
+    }
+}
