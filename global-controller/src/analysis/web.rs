@@ -185,3 +185,39 @@ fn to_result(error: RequestError) -> QueryResult {
         RequestError::Misconfigured(message) => QueryResult::Failed(message),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::routing::get;
+    use crds::Verdict;
+    use futures::future::select_all;
+
+    use super::*;
+    use crate::config::{Credentials, Headers, Server, ServerTls, Settings};
+    use crate::testing::environment::serve;
+    use crate::testing::replica::TestReplica;
+
+    #[tokio::test]
+    async fn slow_tenant_leaves_capacity_and_removed_source_is_not_called() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let replica = TestReplica::mirrored().await;
+        let address = serve(Router::new().route("/fast", get("")).fallback(std::future::pending::<()>)).await;
+        let server =
+            Server { address, tls: ServerTls::default(), credentials: Credentials::None, headers: Headers::default() };
+        let config =
+            WebSourceConfig { server, methods: vec![WebMethod::Get], max_concurrent: 2, namespaces: [].into() };
+        replica.set_settings(Settings { web_sources: [("api".to_owned(), config)].into(), ..Settings::default() });
+        let call = async |tenant: &str, url: &str| {
+            let (source, success_condition) = (Some("api".to_owned()), "statusCode == 200".to_owned());
+            let check =
+                WebCheck { source, url: url.to_owned(), timeout_seconds: 30, success_condition, ..WebCheck::default() };
+            replica.context.web_sources.start(&WebQuery { rollout: url, tenant, check: &check }).await
+        };
+        let calls = [call("a", "/slow-1"), call("a", "/slow-2"), call("a", "/slow-3"), call("b", "/fast")];
+        let (first, ..) = select_all(calls.map(Box::pin)).await;
+        assert_eq!(first, QueryResult::Finished(Verdict::Pass, "HTTP 200".to_owned()));
+        replica.set_settings(Settings::default());
+        assert!(matches!(call("b", "/fast").await, QueryResult::Failed(_)));
+    }
+}
