@@ -7,6 +7,7 @@ pub(crate) mod etcd;
 mod gates;
 mod history;
 pub(crate) mod hub_client;
+pub(crate) mod notifications;
 pub(crate) mod prometheus;
 mod registries;
 pub mod remote;
@@ -31,6 +32,7 @@ pub use dashboard::LoginMode;
 pub use etcd::Etcd;
 pub use hub_client::KubeconfigError;
 pub(crate) use hub_client::{hub_client, hub_config};
+pub use notifications::{NotificationFormat, NotificationReceiver};
 pub use prometheus::SourceConfig;
 pub use registries::{Registries, RegistryConfig};
 pub use server::{Credentials, HeaderSource, Headers, OAuth2, SecretSource, Server, ServerTls, Username};
@@ -81,6 +83,8 @@ pub struct Settings {
     pub web_sources: BTreeMap<String, WebSourceConfig>,
     /// Alert receivers and delivery settings.
     pub alerts: AlertsConfig,
+    /// The receivers of notifications.
+    pub notifications: Vec<NotificationReceiver>,
     /// The repositories from which rollouts may use artifacts.
     pub registries: Registries,
 }
@@ -213,6 +217,7 @@ impl Config {
             prometheus,
             web,
             alerts,
+            notifications,
             registries,
             log,
         } = crds::yaml::from_str(text)?;
@@ -250,6 +255,7 @@ impl Config {
         let web_sources = web::validate(web, &mut problems);
         let gates = Arc::new(gates::validate(gates, &sources, &web_sources, &mut problems));
         let alerts = alerts::validate(alerts, &mut problems);
+        let notifications = notifications::validate(notifications, alerts.external_url.as_deref(), &mut problems);
         registries.validate(&mut problems);
         let login = dashboard::validate(dashboard, &mut problems);
         problems.into_result(Self {
@@ -270,7 +276,7 @@ impl Config {
                 history,
             },
             store_argument: store_argument.map(str::to_owned),
-            settings: Settings { gates, sources, web_sources, alerts, registries },
+            settings: Settings { gates, sources, web_sources, alerts, notifications, registries },
             log_format: log.format,
         })
     }
@@ -335,6 +341,8 @@ struct ConfigFile {
     web: web::Section,
     #[serde(default)]
     alerts: alerts::Section,
+    #[serde(default)]
+    notifications: notifications::Section,
     #[serde(default)]
     registries: Registries,
     #[serde(default)]

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use store::Store;
+use store::{Store, TermFence};
 use tokio::sync::watch;
 
 use crate::analysis::{Measurer, MemberQueries, Sources, WebSources};
@@ -19,6 +19,7 @@ use crate::config::remote::Secrets;
 use crate::delivery::AssignmentSource;
 use crate::delivery::manifests::PayloadCache;
 use crate::delivery::stream::StreamService;
+use crate::status::notifications::Dispatcher;
 
 /// The state shared by the controller's tasks.
 pub(crate) struct Context {
@@ -96,6 +97,12 @@ impl Context {
             partitioned: self.partitioned.subscribe(),
             open_streams: self.metrics.streams.clone(),
         })
+    }
+
+    /// Returns the task that delivers notifications during one term as leader.
+    pub fn dispatcher(&self, secrets: Secrets, term_fence: TermFence) -> Dispatcher {
+        let (caches, metrics) = (Arc::clone(&self.caches), Arc::clone(&self.metrics));
+        Dispatcher { caches, store: self.store.clone(), metrics, secrets, term_fence }
     }
 
     /// Returns what the analysis scheduler needs to take measurements.

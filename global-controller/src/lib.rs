@@ -21,7 +21,7 @@
 //! | `context` | The shared state from which tasks and routes are wired up. |
 //! | `delivery` | Assignment streams and webhooks. |
 //! | `analysis` | Prometheus queries for gates, and back-tests. |
-//! | `status` | Statuses, Events, alerts and run history. |
+//! | `status` | Statuses, Events, alerts, notifications and run history. |
 //! | `cache` | The hub cache, the store mirror, member liveness and snapshots. |
 //! | `pki` | Certificates and CA rotation. |
 //! | `config` | The configuration file. |

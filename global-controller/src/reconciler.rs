@@ -41,6 +41,7 @@ use crate::common::clock;
 use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
 use crate::context::Context;
+use crate::status::notifications;
 pub(crate) use commit::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 pub(crate) use epoch::{HubEpochStore, is_plausible_epoch};
 pub(crate) use recorder::Recorder;
@@ -497,11 +498,13 @@ impl<'a> Driver<'a> {
         if !memory.needs_small_batches {
             inputs.batch_size = (self.store.max_operations() / 4).clamp(MIN_BATCH_SIZE, MAX_BATCH_SIZE);
         }
-        let (decision, violations, recorded_inputs) = self.caches.catch_panic(uid, || {
+        let (decision, violations, recorded_inputs, outbox) = self.caches.catch_panic(uid, || {
             let decision = memory.decider.decide(&state, &inputs);
             let violations = memory.decider.lint(&state, &decision, &inputs);
             let recorded = memory.recorder.record(&state, &decision, &inputs, allowance);
-            (decision, violations, recorded)
+            let receivers = &self.caches.settings.get().notifications;
+            let outbox = notifications::build_record(&state, &decision, receivers, &self.caches.hub);
+            (decision, violations, recorded, outbox)
         })?;
         if !violations.is_empty() {
             tracing::error!(uid, violations = violations.join("; "), "decision violates invariants; not committing");
@@ -519,6 +522,7 @@ impl<'a> Driver<'a> {
                 record: None,
                 recorded_inputs,
                 desired_revision,
+                outbox,
                 now,
             },
             decision,

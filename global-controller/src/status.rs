@@ -5,6 +5,7 @@ pub mod alerts;
 mod events;
 pub(crate) mod history;
 mod members;
+pub(crate) mod notifications;
 mod pacing;
 mod rollouts;
 mod slots;

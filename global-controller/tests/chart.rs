@@ -103,3 +103,19 @@ async fn source_alertmanager_and_gate_values_reach_the_controller_config() {
     assert_eq!(external_url.as_deref(), Some("https://rollouts.example.com"));
     assert_eq!((labels["hub"].as_str(), resend.as_secs()), ("eu", 60));
 }
+
+#[tokio::test]
+async fn notification_example_is_valid_and_its_secrets_are_readable() {
+    let file = e2e::repository().join("examples/notifications-values.yaml");
+    let overrides = "notifications.receivers[1].signingKeySecretRef.name=key,notifications.filesSecretName=files";
+    let objects = render_hub_chart(&["--values", file.to_str().unwrap(), "--set", overrides]).await;
+    let [chat, audit] = config(&objects).settings.notifications.try_into().unwrap();
+    assert_eq!((chat.namespaces, audit.namespaces), (Some(["shop".to_owned()].into()), None));
+    assert_eq!(chat.dashboard_url, "https://rollouts.example.com/");
+    assert_eq!(readable_secrets(&objects), [&CA_SECRETS[..], &["notifications", "key"]].concat());
+    let pod = |objects: &[Value]| {
+        objects.iter().find(|object| object["kind"] == "StatefulSet").unwrap()["spec"]["template"].clone()
+    };
+    assert!(pod(&objects).to_string().contains("/etc/global-controller/notifications"));
+    assert_eq!(pod(&objects)["metadata"], pod(&render_hub_chart(&[]).await)["metadata"], "receivers need no restart");
+}

@@ -109,6 +109,16 @@ alerts:
   # Secret to mount at `/etc/global-controller/alerts`, for credential and certificate files.
   filesSecretName: ""
 
+notifications:
+  # Slack channels and signed webhooks that receive the events of rollouts. Each has a `name`, a `type` (`Webhook` or
+  # `Slack`), an address, and optionally the filters `events` and `namespaces`. See `docs/guides/notifications.md`.
+  # Reloaded without a restart.
+  receivers: []
+  # External URL of the dashboard, for the link in each notification. Defaults to `alerts.externalUrl`.
+  externalUrl: ""
+  # Secret to mount at `/etc/global-controller/notifications`, for `addressFile`, `signingKeyFile` and other files.
+  filesSecretName: ""
+
 # OCI repositories from which rollouts may use `spec.artifact`. If empty, none are allowed. Each entry has a `url` such as
 # `oci://registry.example.com/shop`, which includes the repositories below it, and optionally `namespaces`, `secretRef`,
 # `ca` (PEM) and `plainHttp`. Reloaded without a restart.

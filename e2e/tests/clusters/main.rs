@@ -47,6 +47,7 @@ mod manifest_edge_cases;
 mod manifests;
 mod metrics;
 mod monitoring;
+mod notifications;
 mod on_delete;
 mod on_hub;
 mod operations;

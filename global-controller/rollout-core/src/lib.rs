@@ -101,6 +101,7 @@ pub use progress::reports::MemberProblem;
 pub use recovery::hub::{detect_hub_restore, is_missing};
 pub use recovery::is_recovering;
 pub use status::alerts::{Alert, alerts};
+pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
 pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
 pub use status::{ConditionSummary, Summary, summarize};
 pub use validate::{validate, validate_with_artifact};

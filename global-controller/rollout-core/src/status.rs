@@ -3,6 +3,7 @@
 pub(crate) mod alerts;
 mod clusters;
 mod conditions;
+pub(crate) mod notifications;
 pub(crate) mod view;
 pub(crate) mod waiting;
 

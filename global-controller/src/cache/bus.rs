@@ -53,6 +53,8 @@ pub(crate) enum Notification {
     },
     /// The alerts received from Alertmanagers changed. This affects rollouts with an alert gate.
     Alerts,
+    /// The undelivered messages for webhooks and Slack changed.
+    Outbox,
     /// The leader or its term changed.
     Leader,
     /// Anything may have changed.
@@ -62,7 +64,7 @@ pub(crate) enum Notification {
 impl Notification {
     /// Returns whether the notification can affect the decisions or the status of a rollout.
     pub fn affects_rollouts(&self) -> bool {
-        !matches!(self, Self::Assignment { .. } | Self::Workloads { .. })
+        !matches!(self, Self::Assignment { .. } | Self::Workloads { .. } | Self::Outbox)
     }
 
     /// Returns whether the notification can affect the facts or the status of a member.
@@ -121,6 +123,7 @@ impl Bus {
 }
 
 /// The changes that a subscriber has yet to process.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DirtySet {
     /// True if a full resync is needed. The sets may then be incomplete.
@@ -139,6 +142,8 @@ pub(crate) struct DirtySet {
     pub dependencies: BTreeSet<String>,
     /// True if the alerts received from Alertmanagers changed.
     pub alerts: bool,
+    /// True if the undelivered messages for webhooks and Slack changed.
+    pub outbox: bool,
     /// True if the leader may have changed.
     pub leader: bool,
 }
@@ -153,6 +158,7 @@ impl DirtySet {
             Notification::Claims { target } => drop(self.claims.insert(target)),
             Notification::Dependency { name } => drop(self.dependencies.insert(name)),
             Notification::Alerts => self.alerts = true,
+            Notification::Outbox => self.outbox = true,
             Notification::Leader => self.leader = true,
             Notification::Everything => self.everything = true,
         }

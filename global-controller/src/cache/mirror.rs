@@ -27,8 +27,8 @@ use table::{MemberTable, Row, remove_nested};
 use crate::cache::bus::Notification;
 use crate::common::keys::Key;
 use crate::common::records::{
-    AheadRecord, EnrollmentRecord, HeaderRecord, HubRecord, PlanRecord, ReachabilityRecord, RecoveryRecord,
-    RewindEvidence, decode,
+    AheadRecord, EnrollmentRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReachabilityRecord,
+    RecoveryRecord, RewindEvidence, decode,
 };
 
 /// The stored records of a rollout.
@@ -121,6 +121,8 @@ pub(crate) struct Mirror {
     samples: BTreeMap<String, Samples>,
     /// The alerts received from Alertmanagers.
     alerts: ReceivedAlerts,
+    /// The undelivered messages for webhooks and Slack, by store key.
+    pub outbox: Map<OutboxRecord>,
 }
 
 impl Mirror {
@@ -366,13 +368,21 @@ impl Mirror {
                 Vec::new()
             }
             Some(Key::Sample { uid, key: series }) => self.apply_sample(uid, series, decode_value(key, value)),
-            Some(Key::Alert { fingerprint }) => {
-                set_shared(&mut self.alerts, fingerprint, value.and_then(|value| decode(key, value)));
-                vec![Notification::Alerts]
-            }
+            Some(Key::Alert { fingerprint }) => self.apply_alert(fingerprint, decode_value(key, value)),
+            Some(Key::Outbox) => self.apply_outbox_record(key, value),
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
         }
+    }
+
+    fn apply_alert(&mut self, fingerprint: &str, alert: Option<rollout_core::ReceivedAlert>) -> Vec<Notification> {
+        set_shared(&mut self.alerts, fingerprint, alert);
+        vec![Notification::Alerts]
+    }
+
+    fn apply_outbox_record(&mut self, key: &str, value: Option<&[u8]>) -> Vec<Notification> {
+        set_shared(&mut self.outbox, key, decode_value(key, value));
+        vec![Notification::Outbox]
     }
 
     fn apply_artifact_chunk(&mut self, key: &str, value: Option<&[u8]>) -> Vec<Notification> {

@@ -27,6 +27,7 @@
 //! | `retained/<uid>/<member>` | `RetainedState`: the previous state that a deleted rollout left |
 //! | `samples/<uid>/<metric>/<member>` | `Sample` of a metric |
 //! | `alerts/<fingerprint>` | an alert received from an Alertmanager, or under `lost-<time>` the record of dropped alerts |
+//! | `outbox/<uid>/<number>` | `OutboxRecord`: the undelivered notifications of a decision |
 //! | `journal/…` | the history; `journal-files/…` and `journal-ends/…` are the store's indexes of it |
 //! | `decisions/<uid>/<number>` | `DecisionRecord`; the number has 12 digits so that keys sort |
 //!
@@ -93,6 +94,7 @@ pub(crate) enum Key<'a> {
     Retained { uid: &'a str, member: &'a str },
     Sample { uid: &'a str, key: SampleKey },
     Alert { fingerprint: &'a str },
+    Outbox,
     Decision { uid: &'a str, number: u64 },
     Journal,
 }
@@ -144,6 +146,7 @@ impl<'a> Key<'a> {
                 Self::Sample { uid, key: SampleKey::from_encoded(metric, member) }
             }
             ["alerts", fingerprint] => Self::Alert { fingerprint },
+            ["outbox", _, _] => Self::Outbox,
             ["decisions", uid, number] => Self::Decision { uid, number: number.parse().ok()? },
             _ => return None,
         })
@@ -246,6 +249,10 @@ pub(crate) fn alert(fingerprint: &str) -> String {
     format!("alerts/{fingerprint}")
 }
 
+pub(crate) fn outbox(uid: &str, decision: u64) -> String {
+    format!("outbox/{uid}/{decision:012}")
+}
+
 pub(crate) fn decisions_of(uid: &str) -> String {
     format!("{DECISIONS}{uid}/")
 }
@@ -295,6 +302,7 @@ mod tests {
             (sample("u", &background_key(None)), Key::Sample { uid: "u", key: background_key(None) }),
             (retained("u", "m"), Key::Retained { uid: "u", member: "m" }),
             (alert("7a"), Key::Alert { fingerprint: "7a" }),
+            (outbox("u", 7), Key::Outbox),
             (decision("u", 7), Key::Decision { uid: "u", number: 7 }),
         ];
         for (text, key) in cases {

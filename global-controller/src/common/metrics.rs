@@ -2,6 +2,7 @@
 
 pub(crate) mod alerts;
 mod memory;
+pub(crate) mod notifications;
 pub(crate) mod queries;
 #[cfg(test)]
 mod reference_test;
@@ -25,6 +26,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 pub use alerts::AlertMetrics;
 use memory::MemoryMetrics;
+use notifications::NotificationMetrics;
 pub use queries::QueryMetrics;
 pub(crate) use rollouts::RolloutMetrics;
 
@@ -157,6 +159,8 @@ pub(crate) struct Metrics {
     pub memory: MemoryMetrics,
     /// Alert delivery.
     pub alerts: AlertMetrics,
+    /// Notification delivery.
+    pub notifications: NotificationMetrics,
     /// Rollout status.
     pub rollouts: RolloutMetrics,
     /// This replica's certificate, and the gauge for the remaining fraction of its lifetime.
@@ -199,6 +203,7 @@ impl Metrics {
             consistency_faults: Gauge::default(),
             memory: MemoryMetrics::default(),
             alerts: AlertMetrics::default(),
+            notifications: NotificationMetrics::default(),
             rollouts: RolloutMetrics::default(),
             certificate: Default::default(),
             registry: Registry::default(),
@@ -250,6 +255,7 @@ impl Metrics {
         metrics.memory.register(registry);
         metrics.queries.register(registry);
         metrics.alerts.register(registry);
+        metrics.notifications.register(registry);
         // These use the product prefix, so the names do not depend on which binary exports them.
         let registry = root.sub_registry_with_prefix("clusterrollout");
         let help = "Faults found by the latest check at /debug/consistency; 0 before the first check";

@@ -9,7 +9,8 @@ use crds::{DecisionRecord, Fence, RecordedEvent};
 use mtls::{Peer, Role};
 use rollout_core::replay::RecordedInputs;
 use rollout_core::{
-    Campaign, Claim, ClaimTable, Command, Decision, Event, Header, MemberClaims, Millis, RolloutState, Run, Target,
+    Campaign, Claim, ClaimTable, Command, Decision, Event, Header, MemberClaims, Millis, RolloutNotification,
+    RolloutState, Run, Target,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
@@ -423,6 +424,26 @@ pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Option<T> 
             None
         }
     }
+}
+
+/// The notifications of one decision, until all receivers have them. The record can outlive its rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OutboxRecord {
+    pub rollout: String,
+    pub uid: String,
+    /// The name under which the rollout shares rate limits and the capacity of the outbox.
+    pub tenant: String,
+    /// The time of the decision.
+    pub at: Millis,
+    /// Delivered entries stay, because an entry's position is part of its ID.
+    pub entries: Vec<OutboxEntry>,
+}
+
+/// A notification, and the names of the receivers that have yet to get it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OutboxEntry {
+    pub notification: RolloutNotification,
+    pub receivers: BTreeSet<String>,
 }
 
 /// A decision and the rollout that it belongs to.

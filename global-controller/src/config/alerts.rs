@@ -39,7 +39,7 @@ pub struct AlertsConfig {
     pub webhook: Option<Credentials>,
 }
 
-/// A receiver of alerts.
+/// The endpoint of a receiver of alerts or notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiverConfig {
     /// The receiver's address and the credentials for it.
@@ -100,7 +100,7 @@ fn default_resend() -> u64 {
     30
 }
 
-fn default_timeout() -> u64 {
+pub(super) fn default_timeout() -> u64 {
     10
 }
 

@@ -189,8 +189,8 @@ pub(crate) struct BasicSection {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SecretSection {
-    name: String,
-    key: String,
+    pub name: String,
+    pub key: String,
 }
 
 impl ServerFields {
@@ -260,7 +260,7 @@ fn check_oauth2(section: OAuth2Section, path: &str, problems: &mut Problems) -> 
     Credentials::OAuth2(Box::new(OAuth2 { token_url, client_id, client_secret, scopes, endpoint_params, tls }))
 }
 
-fn check_secret_ref(name: &str, key: &str, field: &str, problems: &mut Problems) {
+pub(super) fn check_secret_ref(name: &str, key: &str, field: &str, problems: &mut Problems) {
     problems.require(!name.is_empty() && !key.is_empty(), field, || "name and key must be set".to_owned());
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct LeaderClients {
     pub epoch_store: HubEpochStore,
     /// Builds clients for agent webhooks.
     pub webhook_clients: delivery::webhook::ClientFactory,
-    /// Credentials for Alertmanagers.
+    /// Credentials for Alertmanagers and notification receivers.
     pub secrets: Secrets,
 }
 
@@ -115,6 +115,7 @@ fn spawn_leader_tasks(
         clients.hub_client.clone(),
         term.clone(),
     ));
+    tasks.spawn(context.dispatcher(clients.secrets.clone(), term_fence).run(term.clone()));
     tasks.spawn(alerts::run(
         Arc::clone(caches),
         store.clone(),

@@ -14,7 +14,7 @@ use crate::cache::{SharedHub, SharedMirror};
 use crate::common::bundles;
 use crate::common::metrics::Metrics;
 use crate::common::records::{
-    ClaimsRecord, HeaderRecord, HubRecord, PlanRecord, ReplayableDecision, decision_record, decode, put,
+    ClaimsRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReplayableDecision, decision_record, decode, put,
     put_compressed, unchanged,
 };
 use crate::common::{fault, keys};
@@ -72,6 +72,8 @@ pub(super) struct DecisionBasis {
     pub(super) recorded_inputs: Option<RecordedInputs>,
     /// The payload revision that the spec on the hub requested.
     pub(super) desired_revision: Option<Revision>,
+    /// The notifications to commit with the decision.
+    pub(super) outbox: Option<OutboxRecord>,
     /// The time of the decision.
     pub(super) now: Millis,
 }
@@ -124,6 +126,9 @@ impl Commit<'_> {
         let mut operations = self.state_ops(basis, decision)?;
         operations.extend(self.history_ops(basis, &decision.state.history)?);
         operations.extend(history::record_finished_runs(&basis.state, &decision.state)?);
+        if let Some(outbox) = &basis.outbox {
+            operations.push(put_compressed(keys::outbox(&self.uid, record.number), outbox)?);
+        }
         let record_op = self.decision_record_op(&operations, basis, decision, &record)?;
         let record_bytes = op_size(&record_op);
         operations.push(record_op);
@@ -222,8 +227,8 @@ impl Commit<'_> {
 
     /// Returns the operations that write a decision's state and execute its commands.
     ///
-    /// Each member needs up to three. Including its conditions, the rest of the transaction has at most 15: the header (2),
-    /// the plan, the claims (3), the hub record (2), the history (6) and the decision record.
+    /// Each member needs up to three. Including its conditions, the rest of the transaction has at most 16: the header (2),
+    /// the plan, the claims (3), the hub record (2), the history (6), the notifications and the decision record.
     fn state_ops(&self, basis: &DecisionBasis, decision: &Decision) -> Result<Vec<Op>, Error> {
         let state = &decision.state;
         let mut operations = vec![put_compressed(keys::header(&self.uid), &HeaderRecord::of(state))?];

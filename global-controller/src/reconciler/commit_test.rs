@@ -26,6 +26,7 @@ fn decision_with(replica: &TestReplica, commands: Vec<Command>) -> (DecisionBasi
         record: None,
         recorded_inputs: None,
         desired_revision: None,
+        outbox: None,
         now,
     };
     (before, Decision { state, commands, changed_members: [].into(), has_more: false, wake_at: None })
@@ -184,4 +185,18 @@ async fn cleanup_waits_for_hub_deletion_and_preserves_history() {
     assert_eq!(details.record.run.reason, "The rollout was deleted before the run finished");
     assert_eq!(details.decisions.len(), 25);
     replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_71_notifications_are_committed_with_the_decision_only_for_a_matching_receiver() {
+    for (namespace, count) in [("payments", 0), ("shop", 1)] {
+        let replica = leader_replica(&json!({})).await;
+        let section = format!("receivers: [{{name: r, type: Slack, addressFile: /a, namespaces: [{namespace}]}}]");
+        let notifications = crate::config::notifications::parse(&section).unwrap();
+        replica.set_settings(crate::config::Settings { notifications, ..Default::default() });
+        let revision = replica.revision().await;
+        run(&replica, next_decision(&replica)).await.unwrap();
+        assert_eq!((replica.keys("outbox/").await.len(), replica.revision().await), (count, revision + 1));
+        replica.close().await;
+    }
 }

@@ -67,6 +67,10 @@ networkPolicy:
   dashboardFrom: []
   enabled: true
 nodeSelector: {}
+notifications:
+  externalUrl: ''
+  filesSecretName: ''
+  receivers: []
 operations:
   login: true
   port: 8081

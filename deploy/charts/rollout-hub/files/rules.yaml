@@ -65,3 +65,18 @@ groups:
     annotations:
       summary: "The certificate of {{ $labels.instance }} was not renewed and has {{ $value | humanizePercentage }} of its lifetime left"
       description: "When it expires, agents and other replicas cannot connect to this replica. Search its logs for 'certificate'."
+  - alert: ClusterRolloutNotificationsFailing
+    expr: |
+      max by (receiver) (clusterrollout_controller_notifications_pending) > 0
+      unless sum by (receiver) (increase(clusterrollout_controller_notification_posts_total{result="ok"}[5m])) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Receiver {{ $labels.receiver }} has accepted no notification for 15m"
+      description: "Rollouts are not affected, and notifications are kept for 24h. Search the leader's log for 'failed to send a notification'."
+  - alert: ClusterRolloutNotificationsDropped
+    expr: sum by (receiver, reason) (increase(clusterrollout_controller_notifications_dropped_total[1h])) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "Notifications for receiver {{ $labels.receiver }} were dropped ({{ $labels.reason }})"
+      description: "They are not sent again. See 'Delivery and retries' in docs/guides/notifications.md."

@@ -22,7 +22,7 @@
 {{- /* Checksum of the configuration, excluding the keys that the controller reloads. Any other change restarts the pods. */ -}}
 {{- define "rollout-hub.configChecksum" -}}
 {{- $map := include (print .Template.BasePath "/configmap.yaml") . | fromYaml -}}
-{{- $config := omit (index $map.data "config.yaml" | fromYaml) "gates" "prometheus" "web" "alerts" "registries" -}}
+{{- $config := omit (index $map.data "config.yaml" | fromYaml) "gates" "prometheus" "web" "alerts" "notifications" "registries" -}}
 {{- set $config "store" (omit $config.store "replicas") | toJson | sha256sum -}}
 {{- end }}
 

@@ -100,6 +100,14 @@ data:
       webhook:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.notifications.receivers }}
+    notifications:
+      {{- with $.Values.notifications.externalUrl }}
+      externalUrl: {{ . | quote }}
+      {{- end }}
+      receivers:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
     {{- with .Values.registries }}
     registries:
       {{- toYaml . | nindent 6 }}

@@ -92,8 +92,8 @@ rules:
   verbs: [create]
 {{- end }}
 {{- $secrets := list }}
-{{- range concat .Values.prometheus.sources .Values.web.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) }}
-{{- $references := list .secretRef (.oauth2 | default dict).clientSecretRef }}
+{{- range concat .Values.prometheus.sources .Values.web.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) .Values.notifications.receivers }}
+{{- $references := list .secretRef .addressSecretRef .signingKeySecretRef (.oauth2 | default dict).clientSecretRef }}
 {{- range .headers }}
 {{- if kindIs "map" . }}{{ $references = append $references .secretRef }}{{ end }}
 {{- end }}
@@ -102,7 +102,7 @@ rules:
 {{- end }}
 {{- end }}
 {{- with uniq $secrets }}
-# Only the Secrets that the Prometheus, Alertmanager and registry settings reference.
+# Only the Secrets that the Prometheus, Alertmanager, notification and registry settings reference.
 - apiGroups: [""]
   resources: [secrets]
   resourceNames:

@@ -163,6 +163,11 @@ containers:
     mountPath: /etc/global-controller/alerts
     readOnly: true
   {{- end }}
+  {{- if .Values.notifications.filesSecretName }}
+  - name: notifications
+    mountPath: /etc/global-controller/notifications
+    readOnly: true
+  {{- end }}
   {{- if include "rollout-hub.proxySecretName" . }}
   - name: proxy
     mountPath: /etc/global-controller/proxy
@@ -214,6 +219,12 @@ volumes:
 {{- end }}
 {{- with .Values.alerts.filesSecretName }}
 - name: alerts
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 288 # 0440 in decimal, because YAML 1.2 does not parse 0440 as octal
+{{- end }}
+{{- with .Values.notifications.filesSecretName }}
+- name: notifications
   secret:
     secretName: {{ quote . }}
     defaultMode: 288 # 0440 in decimal, because YAML 1.2 does not parse 0440 as octal

@@ -156,3 +156,21 @@ tests:
     - labels: 'ALERTS{alertname="ClusterRolloutMemoryHigh", alertstate="firing", instance="c1", pod="p1", severity="warning"}'
       value: 1
   - {expr: ALERTS, eval_time: 21m}
+
+- name: a dead receiver and dropped notifications alert, but a busy receiver does not
+  interval: 1m
+  input_series:
+  - {series: 'clusterrollout_controller_leading', values: '1x30'}
+  - {series: 'clusterrollout_controller_notifications_pending{receiver="busy"}', values: '5x30'}
+  - {series: 'clusterrollout_controller_notification_posts_total{receiver="busy", result="ok"}', values: '0+1x30'}
+  - {series: 'clusterrollout_controller_notifications_pending{receiver="dead"}', values: '5x30'}
+  - {series: 'clusterrollout_controller_notifications_dropped_total{receiver="dead", reason="expired"}', values: '0x15 1x15'}
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 20m
+    exp_samples:
+    - labels: 'ALERTS{alertname="ClusterRolloutNotificationsFailing", alertstate="firing", receiver="dead", severity="warning"}'
+      value: 1
+    - labels: 'ALERTS{alertname="ClusterRolloutNotificationsDropped", alertstate="firing", reason="expired", receiver="dead", severity="warning"}'
+      value: 1

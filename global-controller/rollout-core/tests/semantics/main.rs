@@ -44,6 +44,7 @@ mod messages;
 mod metrics;
 mod missing;
 mod no_pods;
+mod notifications;
 mod on_delete;
 mod outage;
 mod overrides;

@@ -82,6 +82,8 @@ pub struct Simulation {
     pub wake_at: Option<Millis>,
     /// Whether the last decision left more changes than fit in one transaction.
     pub more: bool,
+    /// The notifications of the committed decisions.
+    pub notifications: Vec<rollout_core::RolloutNotification>,
     validated: Result<Arc<Rollout>, Vec<Problem>>,
     generation: i64,
     replays: replay::ReplayChecker,
@@ -118,6 +120,7 @@ impl Simulation {
             status: ClusterScopeRolloutStatus::default(),
             wake_at: None,
             more: false,
+            notifications: Vec::new(),
             validated,
             generation: 0,
             replays: replay::ReplayChecker::default(),
@@ -328,6 +331,7 @@ impl Simulation {
         let fence = Fence { epoch: self.epoch, generation: self.generation };
         self.check_decider(&decision);
         self.check_replay(&decision, fence);
+        self.notifications.extend(rollout_core::notifications(&self.state, &decision));
         self.wake_at = decision.wake_at;
         self.more = decision.has_more;
         let stored = serde_json::to_string(&decision.state).expect("the state serializes");

@@ -58,7 +58,8 @@ pub(crate) async fn run(
 }
 
 fn apply_config(shared_settings: &SharedSettings, sources: &Sources, before: &Config, after: &Config) {
-    let Settings { gates, sources: source_configs, web_sources: _, alerts, registries: _ } = &after.settings;
+    let Settings { gates, sources: source_configs, web_sources: _, alerts, notifications: _, registries: _ } =
+        &after.settings;
     if before.settings != after.settings {
         let names: Vec<_> = source_configs.iter().map(|source| source.name.as_str()).collect();
         let (mode, minimum) = (gates.when_unconfigured, gates.success_rate.minimum);
@@ -72,7 +73,7 @@ fn apply_config(shared_settings: &SharedSettings, sources: &Sources, before: &Co
     }
     if without_reloadable_changes != *before {
         tracing::warn!(
-            "some configuration changes require a restart; only gates, prometheus, web, alerts and registries are reloaded"
+            "some configuration changes require a restart; only gates, prometheus, web, alerts, notifications and registries are reloaded"
         );
     }
 }

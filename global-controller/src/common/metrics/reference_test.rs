@@ -20,6 +20,9 @@ fn populated_metrics() -> Metrics {
     metrics.queries.record_query("central", "ok", Duration::from_secs(1));
     metrics.queries.set_circuit_open("central", false);
     metrics.alerts.record_post("alertmanager", true);
+    metrics.notifications.record_post("chat", true);
+    metrics.notifications.record_drops("chat", notifications::DropReason::Expired, 1);
+    metrics.notifications.set_pending("chat", 1);
     let status = json!({
         "run": 1, "step": 1, "stepSummary": "1/1", "phase": "Succeeded", "counts": {"total": 1, "healthy": 1},
         "stage": "prod", "stages": [{"name": "prod", "phase": "Succeeded", "total": 1, "healthy": 1}],

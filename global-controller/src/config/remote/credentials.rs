@@ -18,7 +18,7 @@ use crate::config::{Credentials, HeaderSource, Headers, SecretSource, Username};
 pub const SECRET_LABEL: &str = "rollout.example.com/credentials";
 /// Cache lifetime. A measurement round may query once per member, which should not reload the credentials each time. A
 /// token stays valid for longer than this after it is rotated.
-const CACHE_TTL: Duration = Duration::from_secs(30);
+pub(crate) const CACHE_TTL: Duration = Duration::from_secs(30);
 /// Timeout for reading a Secret.
 const SECRET_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a credentials file. A token or password is a single line.
@@ -56,6 +56,8 @@ pub enum CredentialPurpose {
     Web,
     /// Sending and receiving alerts.
     Alertmanager,
+    /// Sending notifications.
+    Notifications,
     /// Pulling artifacts.
     Registry,
 }
@@ -66,6 +68,7 @@ impl CredentialPurpose {
             Self::Prometheus => "prometheus",
             Self::Web => "web",
             Self::Alertmanager => "alertmanager",
+            Self::Notifications => "notifications",
             Self::Registry => "registry",
         }
     }

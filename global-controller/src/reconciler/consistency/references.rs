@@ -17,7 +17,7 @@ use store::KeyValue;
 use super::Violation;
 use crate::common::keys::{self, Key};
 use crate::common::records::{
-    AheadRecord, ClaimsRecord, EnrollmentRecord, HeaderRecord, HubRecord, PlanRecord, ReachabilityRecord,
+    AheadRecord, ClaimsRecord, EnrollmentRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReachabilityRecord,
     RecoveryRecord, RewindEvidence, to_json,
 };
 use crate::reconciler::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
@@ -144,6 +144,7 @@ impl StoreIndex {
             }
             Key::Retained { .. } => drop(decode::<rollout_core::RetainedState>(value)?),
             Key::Alert { .. } => drop(decode::<ReceivedAlert>(value)?),
+            Key::Outbox => drop(decode::<OutboxRecord>(value)?),
             Key::Decision { uid, number } => {
                 decode::<DecisionRecord>(value)?;
                 self.decisions.entry(uid.to_owned()).or_default().insert(number);

@@ -1,0 +1,194 @@
+//! The notifications that a decision causes (rule 71).
+//!
+//! They follow from the decision's Events and alerts and are not part of it, so receivers affect neither decisions nor
+//! their replay.
+
+use std::collections::BTreeSet;
+
+use crds::Revision;
+use serde::{Deserialize, Serialize};
+
+use crate::common::format;
+use crate::{
+    AlertKind, Command, Decision, Event, Millis, PayloadDescription, RaisedAlert, RolloutState, Run, RunPhase,
+    targets_of,
+};
+
+/// A hold that returns within this time after it ended is flapping, and is not reported again.
+const FLAPPING_MILLIS: Millis = 10 * 60 * 1000;
+/// The holds whose message can name the rollouts or namespaces of other teams.
+const CONFIDENTIAL_HOLDS: [&str; 4] = ["Conflicted", "DependencyCycle", "HubRestored", "SourceNotAllowed"];
+/// Maximum length of a payload's description, which is one line in a chat.
+const MAX_PAYLOAD_CHARS: usize = 256;
+
+/// What a notification reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum NotificationEvent {
+    /// A run started.
+    Started,
+    /// A step or stage is waiting for approval.
+    ApprovalNeeded,
+    /// A named stage succeeded.
+    StageCompleted,
+    /// A run succeeded.
+    Succeeded,
+    /// The rollout cannot start or continue without an operator or a fix.
+    OnHold,
+    /// All reachable members have rolled back.
+    RolledBack,
+    /// A run ended without success, and reachable members may still run its revision.
+    Failed,
+}
+
+/// A message about a rollout for external receivers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RolloutNotification {
+    /// What happened.
+    pub event: NotificationEvent,
+    /// The machine-readable cause. For a hold, this is the waiting reason.
+    pub reason: String,
+    /// The human-readable details, at most 1024 characters. Tenants and members control parts of it.
+    pub message: String,
+    /// The namespaces of the run's payload. The controller adds those of the spec to a hold.
+    pub namespaces: BTreeSet<String>,
+    /// The run, or `None` for a hold while no run is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<NotifiedRun>,
+    /// The named stage that succeeded or is waiting for approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
+}
+
+/// The run that a notification is about.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotifiedRun {
+    /// The run number, starting at 1.
+    pub number: i64,
+    /// The hash of the payload.
+    pub revision: Revision,
+    /// A description such as "Deployment shop/checkout at ccaf0e5 (app=shop:v3)", at most 256 characters.
+    pub payload: String,
+}
+
+impl RolloutNotification {
+    fn new(event: NotificationEvent, reason: &str, message: &str, run: Option<&Run>) -> Self {
+        let namespaces = run.into_iter().flat_map(|run| targets_of(&run.payload)).map(|target| target.namespace);
+        Self {
+            event,
+            reason: reason.to_owned(),
+            message: format::truncate_middle(message, format::MAX_MESSAGE_CHARS),
+            namespaces: namespaces.filter(|namespace| !namespace.is_empty()).collect(),
+            run: run.filter(|run| event != NotificationEvent::OnHold || !run.is_finished()).map(NotifiedRun::of),
+            stage: None,
+        }
+    }
+}
+
+impl NotifiedRun {
+    fn of(run: &Run) -> Self {
+        let description = PayloadDescription::of(&run.revision, &run.payload);
+        let payload = format!("{} at {}", description.workload, description.revision_with_content());
+        let payload = format::truncate_middle(&payload, MAX_PAYLOAD_CHARS);
+        Self { number: run.number, revision: run.revision.clone(), payload }
+    }
+}
+
+/// Returns the notifications of a decision, in order. `before` is the state that it started from. The cost does not
+/// depend on the number of members.
+pub fn notifications(before: &RolloutState, decision: &Decision) -> Vec<RolloutNotification> {
+    let mut found = Vec::new();
+    if let Some(run) = decision.state.run() {
+        let replaced = before.run().filter(|old| old.number != run.number && old.phase == RunPhase::Finishing);
+        found.extend(replaced.map(|old| {
+            let message = format!("Run {} failed and was superseded: {}", old.number, old.describe_failure());
+            RolloutNotification::new(NotificationEvent::Failed, "MaxFailuresExceeded", &message, Some(old))
+        }));
+        found.extend(report_progress(before.run().filter(|old| old.number == run.number), run, decision));
+    }
+    let raised = decision.state.header.alerts.0.iter().filter(|alert| is_new(alert, before));
+    found.extend(raised.filter_map(|alert| report_hold(alert, decision)));
+    found
+}
+
+fn events(decision: &Decision) -> impl DoubleEndedIterator<Item = &Event> {
+    decision.commands.iter().filter_map(|command| match command {
+        Command::EmitEvent { event } => Some(event),
+        _ => None,
+    })
+}
+
+/// Returns the notifications about the latest run. `before` is the same run before the decision.
+fn report_progress(before: Option<&Run>, run: &Run, decision: &Decision) -> Vec<RolloutNotification> {
+    let had_succeeded =
+        |name: &str| before.iter().flat_map(|old| &old.stages).any(|stage| stage.name == name && stage.has_succeeded());
+    // The Events are read backward, because a new run can also inherit earlier stages as succeeded.
+    let mut completed = run.stages.iter().rev().filter(|stage| stage.has_succeeded() && !had_succeeded(&stage.name));
+    let report = |Event { reason, message, .. }: &Event| {
+        let progressed = |event, stage: Option<&str>| RolloutNotification {
+            stage: stage.filter(|name| !name.is_empty()).map(str::to_owned),
+            ..RolloutNotification::new(event, reason, message, Some(run))
+        };
+        let failed = |event, reason: &str| {
+            let message = format!("{}. Cause: {}", message.trim_end_matches('.'), run.describe_failure());
+            RolloutNotification::new(event, reason, &message, Some(run))
+        };
+        Some(match *reason {
+            "RunStarted" => progressed(NotificationEvent::Started, None),
+            "ApprovalRequired" => progressed(NotificationEvent::ApprovalNeeded, Some(run.stage_name())),
+            "StageSucceeded" => {
+                progressed(NotificationEvent::StageCompleted, completed.next().map(|stage| stage.name.as_str()))
+            }
+            "Succeeded" | "NothingToDo" => progressed(NotificationEvent::Succeeded, None),
+            "RolledBack" | "RevertCompleted" => failed(NotificationEvent::RolledBack, rollback_reason(run)),
+            "Failed" => failed(NotificationEvent::Failed, "MaxFailuresExceeded"),
+            // The Event is repeated whenever another waiting reason stops hiding it.
+            "RollbackIncomplete" if before.is_none_or(|old| old.phase != RunPhase::Failed) => {
+                failed(NotificationEvent::Failed, reason)
+            }
+            _ => return None,
+        })
+    };
+    let mut found: Vec<_> = events(decision).rev().filter_map(report).collect();
+    found.reverse();
+    found
+}
+
+fn rollback_reason(run: &Run) -> &'static str {
+    match run.failure.cause {
+        _ if run.failure.reverted => "Reverted",
+        _ if run.failure.after_success => "RolledBackAfterSuccess",
+        _ if run.failure.aborted_by.is_some() => "Aborted",
+        crate::FailureCause::Gate => "GateFailed",
+        crate::FailureCause::Members => "MembersFailed",
+    }
+}
+
+/// Returns whether the decision raised `alert`, and the alert is not flapping.
+fn is_new(alert: &RaisedAlert, before: &RolloutState) -> bool {
+    let run_started_at = before.run().map_or(0, |run| run.started_at);
+    let is_recent = |old: &RaisedAlert| {
+        old.until.is_none_or(|until| alert.since - until < FLAPPING_MILLIS && old.since >= run_started_at)
+    };
+    alert.until.is_none() && !before.header.alerts.0.iter().any(|old| old.key == alert.key && is_recent(old))
+}
+
+/// Returns the notification for a new alert, if it means that the rollout is on hold.
+fn report_hold(RaisedAlert { key, .. }: &RaisedAlert, decision: &Decision) -> Option<RolloutNotification> {
+    let state = &decision.state;
+    let catch_up = state.catch_up.as_ref().map(|campaign| &campaign.run);
+    let mut runs = [state.run(), state.successful_run(), catch_up].into_iter().flatten();
+    let run = key.run.as_ref().and_then(|(number, _)| runs.find(|run| run.number == *number));
+    let reason = match key.kind {
+        // `Failed` has already reported the end of that run.
+        AlertKind::Held => key.reason.as_deref().filter(|reason| *reason != "MaxFailuresExceeded")?,
+        AlertKind::MembersUnreachable => "MemberUnreachable",
+        AlertKind::GateFailed if run?.phase == RunPhase::Succeeded => "DegradedAfterSuccess",
+        AlertKind::GateFailed if run?.is_progressing() => "GateFailed",
+        _ => return None,
+    };
+    let event = events(decision).rfind(|event| event.reason == reason && !CONFIDENTIAL_HOLDS.contains(&reason));
+    let hint = format!("On hold: {reason}. For details, run: kubectl clusterrollout explain {}", state.header.name);
+    let message = event.map_or(&hint, |event| &event.message);
+    Some(RolloutNotification::new(NotificationEvent::OnHold, reason, message, run))
+}

@@ -1,0 +1,112 @@
+//! Rule 71: which decisions cause which notifications.
+
+use crds::ActionKind::{Abort, Rollback};
+use crds::Phase;
+
+use crate::simulation::Simulation;
+use crate::simulation::stages::{APPROVAL, staged};
+
+/// Takes the notifications since the last call, each as its event, its stage or reason, and its run or 0.
+fn take(sim: &mut Simulation) -> Vec<String> {
+    let lines = sim.notifications.drain(..).map(|found| {
+        format!("{:?} {} {}", found.event, found.stage.unwrap_or(found.reason), found.run.map_or(0, |run| run.number))
+    });
+    lines.collect()
+}
+
+/// Returns a rollout whose second run, of v3, is in a measured soak.
+fn soaking(rollback: &str) -> Simulation {
+    let mut sim = staged("dev1 eu1", &[("dev", "soak: 30"), ("eu", "")]);
+    sim.set_analysis("{interval: 10}");
+    sim.run_to_completion();
+    sim.edit(|spec| spec.rollback = Some(rollback.to_owned()));
+    sim.release_image("v3");
+    sim.notifications.clear();
+    sim
+}
+
+#[test]
+fn rule_71_progress_is_reported_once_and_in_order() {
+    let mut sim = staged("dev1 eu1", &[("dev", ""), ("eu", APPROVAL)]);
+    sim.settle();
+    assert!(sim.notifications.iter().all(|found| found.namespaces.iter().eq(["shop"])));
+    assert_eq!(take(&mut sim), ["Started RunStarted 1", "StageCompleted dev 1", "ApprovalNeeded eu 1"]);
+    sim.start_term();
+    sim.auto_approve = true;
+    sim.run_to_completion();
+    assert_eq!(take(&mut sim), ["StageCompleted eu 1", "Succeeded Succeeded 1"]);
+    sim.apply_action(Rollback, "v2");
+    assert_eq!(take(&mut sim), ["RolledBack RolledBackAfterSuccess 1"]);
+}
+
+#[test]
+fn rule_71_abort_and_revert_are_rollbacks_and_not_holds() {
+    let mut sim = soaking("{}");
+    sim.apply_action(Abort, "v3");
+    assert_eq!(take(&mut sim), ["RolledBack Aborted 2"]);
+    let mut sim = soaking("{}");
+    sim.release_image("v2");
+    assert_eq!(take(&mut sim), ["RolledBack Reverted 2", "Started RunStarted 3", "Succeeded NothingToDo 3"]);
+}
+
+#[test]
+fn rule_71_failed_gate_is_reported_by_its_effect() {
+    for (rollback, expected) in [
+        ("{}", "RolledBack GateFailed 2"),
+        ("{mode: Manual}", "OnHold GateFailed 2"),
+        ("{scope: Member}", "Failed MaxFailuresExceeded 2"),
+    ] {
+        let mut sim = soaking(rollback);
+        sim.degrade("dev1");
+        sim.run_for(60);
+        assert!(sim.notifications[0].message.contains("success-rate"), "{:?}", sim.notifications);
+        assert_eq!(take(&mut sim), [expected]);
+    }
+}
+
+#[test]
+fn rule_71_incomplete_rollback_is_a_failure() {
+    let mut sim = soaking("{}");
+    sim.submit_action(Abort);
+    for _ in 0..4 {
+        sim.decide();
+        sim.advance(3600);
+    }
+    assert_eq!(sim.phase(), Phase::Failed);
+    assert_eq!(take(&mut sim), ["Failed RollbackIncomplete 2"]);
+}
+
+#[test]
+fn rule_71_hold_before_a_run_is_reported() {
+    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
+    sim.delete_member("m2");
+    sim.settle();
+    assert!(sim.notifications[0].message.contains("m2"));
+    assert_eq!(take(&mut sim), ["OnHold TargetMissing 0"]);
+}
+
+#[test]
+fn rule_71_flapping_hold_is_reported_once() {
+    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 3600}]");
+    sim.settle();
+    sim.notifications.clear();
+    for (quiet_seconds, count) in [(0, 1), (599, 0), (599, 0), (600, 1)] {
+        sim.advance(quiet_seconds);
+        sim.set_unreachable("m1");
+        sim.settle();
+        sim.set_reachability("m1", rollout_core::Reachability::Reachable);
+        sim.settle();
+        assert_eq!(take(&mut sim), vec!["OnHold MemberUnreachable 1"; count]);
+    }
+}
+
+#[test]
+fn rule_71_conflict_does_not_name_the_other_rollout() {
+    let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 50}]");
+    let claim = rollout_core::Claim { uid: "other".to_owned(), rollout: "acquisition".to_owned(), created_at: 0 };
+    let targets = rollout_core::targets(sim.rollout().unwrap());
+    sim.claims.held.claim(&["m1".to_owned()], &targets, &claim);
+    sim.settle();
+    assert!(sim.message().contains("acquisition") && !sim.notifications[0].message.contains("acquisition"));
+    assert_eq!(take(&mut sim), ["OnHold Conflicted 0"]);
+}
