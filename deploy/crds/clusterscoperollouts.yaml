@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+66b71a5b
+    rollout.example.com/release: 0.1.0+43b17c3f
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -182,6 +182,19 @@ spec:
                     - Hub
                     - Member
                     type: string
+                  initialDelay:
+                    description: |-
+                      The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
+                      during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
+                      metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+                    maximum: 2592000.0
+                    minimum: 0.0
+                    nullable: true
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                   interval:
                     default: 30
                     description: |-
@@ -210,9 +223,9 @@ spec:
                     - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                       rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                   metrics:
-                    description: Additional metrics, each with a success condition. All of them must pass. At most 16.
+                    description: Additional metrics, each with its own provider. All of them must pass. At most 16.
                     items:
-                      description: A custom metric and its success condition.
+                      description: A metric, which sets exactly one provider.
                       properties:
                         condition:
                           description: |-
@@ -222,19 +235,86 @@ spec:
                             combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
                           maxLength: 256
                           minLength: 1
+                          nullable: true
                           type: string
+                        failureLimit:
+                          description: |-
+                            The number of failed measurements that this metric tolerates. 0 to 1000. Defaults to the failureLimit of the
+                            analysis.
+                          format: int64
+                          maximum: 1000.0
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        initialDelay:
+                          description: The warm-up time for this metric. At most 720h. Defaults to the initialDelay of the analysis.
+                          maximum: 2592000.0
+                          minimum: 0.0
+                          nullable: true
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                            rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                        interval:
+                          description: The time between measurements of this metric. 5s to 1h. Defaults to the interval of the analysis.
+                          maximum: 3600.0
+                          minimum: 5.0
+                          nullable: true
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                            rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+                        job:
+                          description: |-
+                            A Job that the agent runs in each updated cluster, once per pause and soak. The pause waits for the Job. A Job
+                            that completes passes, and a container that exits with an error fails the gate. A Job that cannot start, is
+                            evicted or exceeds its deadline puts the run on hold. The member chart must enable Jobs.
+                          nullable: true
+                          properties:
+                            metadata:
+                              description: The namespace, labels and annotations of the Job. The agent chooses its name.
+                              nullable: true
+                              properties:
+                                annotations:
+                                  additionalProperties:
+                                    maxLength: 512
+                                    type: string
+                                  description: The annotations of the Job. At most 16.
+                                  maxProperties: 16
+                                  type: object
+                                labels:
+                                  additionalProperties:
+                                    maxLength: 512
+                                    type: string
+                                  description: The labels of the Job. At most 16.
+                                  maxProperties: 16
+                                  type: object
+                                namespace:
+                                  description: The namespace of the Job, which must be a namespace of the payload. Defaults to `{{namespace}}`.
+                                  maxLength: 128
+                                  type: string
+                              type: object
+                            spec:
+                              description: |-
+                                A batch/v1 JobSpec of at most 8 KiB as JSON. backoffLimit defaults to 0, and activeDeadlineSeconds to 600. The
+                                pod's restartPolicy is always Never. activeDeadlineSeconds is at most 86400, parallelism 20 and completions 100.
+                                suspend, managedBy and selectors are not supported. The member chart restricts the pod's ServiceAccount,
+                                Secrets and privileges.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - spec
+                          type: object
                         name:
                           description: |-
                             The name of the metric, used in messages. Must be a DNS label. "success-rate" and "success-rate-drop" are
-                            reserved.
+                            reserved if the analysis sets successRate or compare.
                           maxLength: 63
                           minLength: 1
                           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                           type: string
-                          x-kubernetes-validations:
-                          - message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
-                            reason: FieldValueInvalid
-                            rule: '!(self in [''success-rate'', ''success-rate-drop''])'
                         query:
                           description: |-
                             A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
@@ -243,12 +323,125 @@ spec:
                             `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
                           maxLength: 2048
                           minLength: 1
+                          nullable: true
                           type: string
+                        successCondition:
+                          description: |-
+                            The CEL expression that the response to web must meet, for example `result.status == "ok"`. `result` is the JSON
+                            body and `statusCode` the HTTP status. A 4xx or 5xx status is inconclusive unless the expression uses
+                            `statusCode`. A missing field is inconclusive, and iterating over an empty list counts as no data. Can contain
+                            placeholders. 1 to 1024 characters.
+                          maxLength: 1024
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        web:
+                          description: |-
+                            An HTTP request that is sent at every interval, either by the hub to a configured source or by the agent of each
+                            updated cluster to a Service. successCondition evaluates the response. A timeout, a connection error, a redirect
+                            or an unusable response is inconclusive.
+                          nullable: true
+                          properties:
+                            body:
+                              description: The body of a POST request, as text. At most 4096 characters.
+                              maxLength: 4096
+                              nullable: true
+                              type: string
+                            headers:
+                              description: |-
+                                At most 16 request headers. Accept, and Content-Type for a body, default to application/json. Authorization,
+                                Cookie, Host, the source's headers and headers that control proxies cannot be set.
+                              items:
+                                description: A request header of a web check.
+                                properties:
+                                  key:
+                                    description: The name of the header. 1 to 128 letters, digits, hyphens and underscores.
+                                    maxLength: 128
+                                    minLength: 1
+                                    pattern: ^[-_A-Za-z0-9]+$
+                                    type: string
+                                  value:
+                                    description: The value of the header, which anyone who can read this object can see. At most 1024 characters.
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - key
+                                - value
+                                type: object
+                              maxItems: 16
+                              type: array
+                            jsonBody:
+                              description: The body of a POST request, as an object that is sent as JSON.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            method:
+                              default: GET
+                              description: GET or POST. Defaults to GET. A source must allow POST in its methods.
+                              enum:
+                              - GET
+                              - POST
+                              type: string
+                            source:
+                              description: |-
+                                The name of an entry in web.sources of the controller's configuration, which holds the address and the
+                                credentials. If there is no such entry, the run does not start (reason SourceMissing). The hub sends one request
+                                per updated cluster if the check contains `{{cluster}}` or `{{labels.KEY}}`, and otherwise one for all clusters.
+                              maxLength: 63
+                              minLength: 1
+                              nullable: true
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                              type: string
+                            timeout:
+                              description: The time to wait for the whole response. 1s to 10s, or up to 30s with source. Defaults to 10s.
+                              maximum: 30.0
+                              minimum: 1.0
+                              nullable: true
+                              pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                              x-kubernetes-int-or-string: true
+                              x-kubernetes-validations:
+                              - message: must be 1s to 30s, as a number of seconds or a string such as 5s
+                                rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('30s'))
+                            url:
+                              description: |-
+                                With source, the path and query that are appended to the source's address, such as `/status?app=checkout`.
+                                Otherwise `http(s)://SERVICE[.NAMESPACE][:PORT]/PATH`, which requires analysis.web.enabled in the member chart.
+                                The Service must have a selector and be in a namespace of the payload, by default `{{namespace}}`. PORT is a
+                                number or a name. 1 to 2048 characters.
+                              maxLength: 2048
+                              minLength: 1
+                              type: string
+                          required:
+                          - url
+                          type: object
+                          x-kubernetes-validations:
+                          - fieldPath: .body
+                            message: at most one of body and jsonBody may be set
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.body) && has(self.jsonBody))'
+                          - fieldPath: .method
+                            message: 'a body requires method: POST'
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.body) || has(self.jsonBody)) || (has(self.method) && self.method == ''POST'')'
                       required:
-                      - condition
                       - name
-                      - query
                       type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .query
+                        message: exactly one of query, job and web must be set
+                        reason: FieldValueInvalid
+                        rule: '[has(self.query), has(self.job), has(self.web)].exists_one(isSet, isSet)'
+                      - fieldPath: .condition
+                        message: query and condition must be set together
+                        reason: FieldValueInvalid
+                        rule: has(self.query) == has(self.condition)
+                      - fieldPath: .job
+                        message: a Job runs once per pause, so interval and failureLimit must not be set; use job.spec.backoffLimit for retries
+                        reason: FieldValueInvalid
+                        rule: '!has(self.job) || !(has(self.interval) || has(self.failureLimit))'
+                      - fieldPath: .successCondition
+                        message: web and successCondition must be set together; a query uses condition
+                        reason: FieldValueInvalid
+                        rule: has(self.web) == has(self.successCondition)
                     maxItems: 16
                     type: array
                     x-kubernetes-list-map-keys:
@@ -385,6 +578,10 @@ spec:
                   message: background requires metrics when compare is set, because successRate is then measured only during pauses
                   reason: FieldValueInvalid
                   rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+                - fieldPath: .metrics
+                  message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+                  reason: FieldValueInvalid
+                  rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop''])'
               artifact:
                 description: |-
                   An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
@@ -1180,6 +1377,19 @@ spec:
                               - Hub
                               - Member
                               type: string
+                            initialDelay:
+                              description: |-
+                                The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
+                                during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
+                                metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+                              maximum: 2592000.0
+                              minimum: 0.0
+                              nullable: true
+                              pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                              x-kubernetes-int-or-string: true
+                              x-kubernetes-validations:
+                              - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                             interval:
                               default: 30
                               description: |-
@@ -1208,9 +1418,9 @@ spec:
                               - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                                 rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                             metrics:
-                              description: Additional metrics, each with a success condition. All of them must pass. At most 16.
+                              description: Additional metrics, each with its own provider. All of them must pass. At most 16.
                               items:
-                                description: A custom metric and its success condition.
+                                description: A metric, which sets exactly one provider.
                                 properties:
                                   condition:
                                     description: |-
@@ -1220,19 +1430,86 @@ spec:
                                       combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
                                     maxLength: 256
                                     minLength: 1
+                                    nullable: true
                                     type: string
+                                  failureLimit:
+                                    description: |-
+                                      The number of failed measurements that this metric tolerates. 0 to 1000. Defaults to the failureLimit of the
+                                      analysis.
+                                    format: int64
+                                    maximum: 1000.0
+                                    minimum: 0.0
+                                    nullable: true
+                                    type: integer
+                                  initialDelay:
+                                    description: The warm-up time for this metric. At most 720h. Defaults to the initialDelay of the analysis.
+                                    maximum: 2592000.0
+                                    minimum: 0.0
+                                    nullable: true
+                                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                    x-kubernetes-int-or-string: true
+                                    x-kubernetes-validations:
+                                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                                  interval:
+                                    description: The time between measurements of this metric. 5s to 1h. Defaults to the interval of the analysis.
+                                    maximum: 3600.0
+                                    minimum: 5.0
+                                    nullable: true
+                                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                    x-kubernetes-int-or-string: true
+                                    x-kubernetes-validations:
+                                    - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                                      rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+                                  job:
+                                    description: |-
+                                      A Job that the agent runs in each updated cluster, once per pause and soak. The pause waits for the Job. A Job
+                                      that completes passes, and a container that exits with an error fails the gate. A Job that cannot start, is
+                                      evicted or exceeds its deadline puts the run on hold. The member chart must enable Jobs.
+                                    nullable: true
+                                    properties:
+                                      metadata:
+                                        description: The namespace, labels and annotations of the Job. The agent chooses its name.
+                                        nullable: true
+                                        properties:
+                                          annotations:
+                                            additionalProperties:
+                                              maxLength: 512
+                                              type: string
+                                            description: The annotations of the Job. At most 16.
+                                            maxProperties: 16
+                                            type: object
+                                          labels:
+                                            additionalProperties:
+                                              maxLength: 512
+                                              type: string
+                                            description: The labels of the Job. At most 16.
+                                            maxProperties: 16
+                                            type: object
+                                          namespace:
+                                            description: The namespace of the Job, which must be a namespace of the payload. Defaults to `{{namespace}}`.
+                                            maxLength: 128
+                                            type: string
+                                        type: object
+                                      spec:
+                                        description: |-
+                                          A batch/v1 JobSpec of at most 8 KiB as JSON. backoffLimit defaults to 0, and activeDeadlineSeconds to 600. The
+                                          pod's restartPolicy is always Never. activeDeadlineSeconds is at most 86400, parallelism 20 and completions 100.
+                                          suspend, managedBy and selectors are not supported. The member chart restricts the pod's ServiceAccount,
+                                          Secrets and privileges.
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                    required:
+                                    - spec
+                                    type: object
                                   name:
                                     description: |-
                                       The name of the metric, used in messages. Must be a DNS label. "success-rate" and "success-rate-drop" are
-                                      reserved.
+                                      reserved if the analysis sets successRate or compare.
                                     maxLength: 63
                                     minLength: 1
                                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                                     type: string
-                                    x-kubernetes-validations:
-                                    - message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
-                                      reason: FieldValueInvalid
-                                      rule: '!(self in [''success-rate'', ''success-rate-drop''])'
                                   query:
                                     description: |-
                                       A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
@@ -1241,12 +1518,125 @@ spec:
                                       `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
                                     maxLength: 2048
                                     minLength: 1
+                                    nullable: true
                                     type: string
+                                  successCondition:
+                                    description: |-
+                                      The CEL expression that the response to web must meet, for example `result.status == "ok"`. `result` is the JSON
+                                      body and `statusCode` the HTTP status. A 4xx or 5xx status is inconclusive unless the expression uses
+                                      `statusCode`. A missing field is inconclusive, and iterating over an empty list counts as no data. Can contain
+                                      placeholders. 1 to 1024 characters.
+                                    maxLength: 1024
+                                    minLength: 1
+                                    nullable: true
+                                    type: string
+                                  web:
+                                    description: |-
+                                      An HTTP request that is sent at every interval, either by the hub to a configured source or by the agent of each
+                                      updated cluster to a Service. successCondition evaluates the response. A timeout, a connection error, a redirect
+                                      or an unusable response is inconclusive.
+                                    nullable: true
+                                    properties:
+                                      body:
+                                        description: The body of a POST request, as text. At most 4096 characters.
+                                        maxLength: 4096
+                                        nullable: true
+                                        type: string
+                                      headers:
+                                        description: |-
+                                          At most 16 request headers. Accept, and Content-Type for a body, default to application/json. Authorization,
+                                          Cookie, Host, the source's headers and headers that control proxies cannot be set.
+                                        items:
+                                          description: A request header of a web check.
+                                          properties:
+                                            key:
+                                              description: The name of the header. 1 to 128 letters, digits, hyphens and underscores.
+                                              maxLength: 128
+                                              minLength: 1
+                                              pattern: ^[-_A-Za-z0-9]+$
+                                              type: string
+                                            value:
+                                              description: The value of the header, which anyone who can read this object can see. At most 1024 characters.
+                                              maxLength: 1024
+                                              type: string
+                                          required:
+                                          - key
+                                          - value
+                                          type: object
+                                        maxItems: 16
+                                        type: array
+                                      jsonBody:
+                                        description: The body of a POST request, as an object that is sent as JSON.
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      method:
+                                        default: GET
+                                        description: GET or POST. Defaults to GET. A source must allow POST in its methods.
+                                        enum:
+                                        - GET
+                                        - POST
+                                        type: string
+                                      source:
+                                        description: |-
+                                          The name of an entry in web.sources of the controller's configuration, which holds the address and the
+                                          credentials. If there is no such entry, the run does not start (reason SourceMissing). The hub sends one request
+                                          per updated cluster if the check contains `{{cluster}}` or `{{labels.KEY}}`, and otherwise one for all clusters.
+                                        maxLength: 63
+                                        minLength: 1
+                                        nullable: true
+                                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                                        type: string
+                                      timeout:
+                                        description: The time to wait for the whole response. 1s to 10s, or up to 30s with source. Defaults to 10s.
+                                        maximum: 30.0
+                                        minimum: 1.0
+                                        nullable: true
+                                        pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                        x-kubernetes-int-or-string: true
+                                        x-kubernetes-validations:
+                                        - message: must be 1s to 30s, as a number of seconds or a string such as 5s
+                                          rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('30s'))
+                                      url:
+                                        description: |-
+                                          With source, the path and query that are appended to the source's address, such as `/status?app=checkout`.
+                                          Otherwise `http(s)://SERVICE[.NAMESPACE][:PORT]/PATH`, which requires analysis.web.enabled in the member chart.
+                                          The Service must have a selector and be in a namespace of the payload, by default `{{namespace}}`. PORT is a
+                                          number or a name. 1 to 2048 characters.
+                                        maxLength: 2048
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - url
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - fieldPath: .body
+                                      message: at most one of body and jsonBody may be set
+                                      reason: FieldValueInvalid
+                                      rule: '!(has(self.body) && has(self.jsonBody))'
+                                    - fieldPath: .method
+                                      message: 'a body requires method: POST'
+                                      reason: FieldValueInvalid
+                                      rule: '!(has(self.body) || has(self.jsonBody)) || (has(self.method) && self.method == ''POST'')'
                                 required:
-                                - condition
                                 - name
-                                - query
                                 type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .query
+                                  message: exactly one of query, job and web must be set
+                                  reason: FieldValueInvalid
+                                  rule: '[has(self.query), has(self.job), has(self.web)].exists_one(isSet, isSet)'
+                                - fieldPath: .condition
+                                  message: query and condition must be set together
+                                  reason: FieldValueInvalid
+                                  rule: has(self.query) == has(self.condition)
+                                - fieldPath: .job
+                                  message: a Job runs once per pause, so interval and failureLimit must not be set; use job.spec.backoffLimit for retries
+                                  reason: FieldValueInvalid
+                                  rule: '!has(self.job) || !(has(self.interval) || has(self.failureLimit))'
+                                - fieldPath: .successCondition
+                                  message: web and successCondition must be set together; a query uses condition
+                                  reason: FieldValueInvalid
+                                  rule: has(self.web) == has(self.successCondition)
                               maxItems: 16
                               type: array
                               x-kubernetes-list-map-keys:
@@ -1383,6 +1773,10 @@ spec:
                             message: background requires metrics when compare is set, because successRate is then measured only during pauses
                             reason: FieldValueInvalid
                             rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+                          - fieldPath: .metrics
+                            message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+                            reason: FieldValueInvalid
+                            rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop''])'
                         approvalBefore:
                           description: Whether a step needs manual approval.
                           enum:

@@ -313,6 +313,7 @@ spec:
         - --log-format=json
         - --controller-namespace=rollout-system
         - --manifests={"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false}
+        - --analysis-jobs={"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]}
         env:
         - name: MALLOC_ARENA_MAX
           value: '1'
@@ -407,8 +408,112 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  labels:
+    app.kubernetes.io/name: cluster-agent
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: cluster-agent-jobs-rollout-system
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: request.userInfo.username == 'system:serviceaccount:rollout-system:cluster-agent'
+    name: requested-by-agent
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - batch
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - DELETE
+      resources:
+      - jobs
+      scope: '*'
+  validations:
+  - expression: variables.manifestsEnabled || (variables.jobsEnabled && variables.objectName.startsWith('rollout-analysis-'))
+    message: the agent may only create and delete analysis Jobs, and only with analysis.jobs.enabled in the rollout-member chart
+    reason: Forbidden
+  - expression: '!variables.inAgentNamespace && (variables.manifestsCreatePods || variables.target != ''kube-system'')'
+    message: the agent may only run Jobs where rollouts can change images or create pods, and not in its own namespace
+    reason: Forbidden
+  - expression: variables.isUnrestricted || (variables.prefix + variables.account) in variables.jobServiceAccounts || (variables.account == 'default' && variables.pod.?automountServiceAccountToken.orValue(true) == false)
+    message: the Job's ServiceAccount is not in analysis.jobs.serviceAccounts in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.isUnrestricted || ( variables.volumes.all(volume, !has(volume.secret) || (variables.prefix + volume.secret.secretName) in variables.jobSecrets) && variables.containers.all(container, container.?envFrom.orValue([]).all(source, !has(source.secretRef) || (variables.prefix + source.secretRef.name) in variables.jobSecrets) && container.?env.orValue([]).all(env, !env.?valueFrom.?secretKeyRef.hasValue() || (variables.prefix + env.valueFrom.secretKeyRef.name) in variables.jobSecrets)))
+    message: the Job uses a Secret that is not in analysis.jobs.secrets in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.isUnrestricted || (variables.pod.schedulerName == 'default-scheduler' && variables.pod.all(key, key in ['activeDeadlineSeconds', 'affinity', 'automountServiceAccountToken', 'containers', 'dnsConfig', 'dnsPolicy', 'enableServiceLinks', 'hostAliases', 'hostUsers', 'hostname', 'imagePullSecrets', 'initContainers', 'nodeSelector', 'os', 'resources', 'restartPolicy', 'schedulerName', 'securityContext', 'serviceAccount', 'serviceAccountName', 'shareProcessNamespace', 'subdomain', 'terminationGracePeriodSeconds', 'topologySpreadConstraints', 'volumes']) && variables.volumes.all(volume, volume.all(key, key in ['name', 'configMap', 'downwardAPI', 'emptyDir', 'secret'])))
+    message: a field or volume of the Job's pod requires analysis.jobs.unrestrictedNamespaces in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.isUnrestricted || (variables.containers + [variables.pod]).all(owner, !has(owner.securityContext) || owner.securityContext.all(key, key in ['allowPrivilegeEscalation', 'fsGroup', 'fsGroupChangePolicy', 'readOnlyRootFilesystem', 'runAsGroup', 'runAsNonRoot', 'runAsUser', 'supplementalGroups'] || (key == 'privileged' && owner.securityContext.privileged == false) || (key == 'capabilities' && !has(owner.securityContext.capabilities.add)) || (key in ['seccompProfile', 'appArmorProfile'] && owner.securityContext[key].type == 'RuntimeDefault')))
+    message: the Job's security context requires analysis.jobs.unrestrictedNamespaces in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.isUnrestricted || variables.containers.all(container, container.?ports.orValue([]).all(port, !has(port.hostPort)) && [container.?livenessProbe, container.?readinessProbe, container.?startupProbe, container.?lifecycle.?postStart, container.?lifecycle.?preStop].all(handler, !handler.?httpGet.?host.hasValue() && !handler.?tcpSocket.?host.hasValue()))
+    message: a host port, or a probe or hook with a host, requires analysis.jobs.unrestrictedNamespaces in the rollout-member chart
+    reason: Forbidden
+  - expression: variables.isUnrestricted || (!has(object.metadata.ownerReferences) && !has(object.metadata.finalizers) && dyn(object).spec.?manualSelector.orValue(false) == false && !has(variables.podMetadata.finalizers) && variables.podMetadata.?annotations.orValue({}).all(key, key in [] || key in [ 'cluster-autoscaler.kubernetes.io/safe-to-evict', 'config.alpha.linkerd.io/proxy-enable-native-sidecar', 'consul.hashicorp.com/connect-inject', 'karpenter.sh/do-not-disrupt', 'kubectl.kubernetes.io/default-container', 'kuma.io/sidecar-injection', 'linkerd.io/inject', 'prometheus.io/path', 'prometheus.io/port', 'prometheus.io/scrape', 'sidecar.istio.io/inject', 'sidecar.istio.io/nativeSidecar']))
+    message: the Job's owners, finalizers, selector or pod annotations require analysis.jobs.unrestrictedNamespaces in the rollout-member chart
+    reason: Forbidden
+  variables:
+  - expression: request.resource.group + '/' + request.resource.resource
+    name: resource
+  - expression: 'string(object != null ? object.metadata.name : oldObject.metadata.name)'
+    name: objectName
+  - expression: 'variables.resource == ''/namespaces'' ? variables.objectName : has(request.namespace) ? request.namespace : '''''
+    name: target
+  - expression: variables.target == request.userInfo.username.split(':')[2]
+    name: inAgentNamespace
+  - expression: '!variables.inAgentNamespace && ( (variables.target != ''kube-system'' && variables.resource in []))'
+    name: manifestsEnabled
+  - expression: 'oldObject != null && has(oldObject.metadata.labels) ? dyn(oldObject.metadata.labels) : dyn({})'
+    name: oldLabels
+  - expression: 'object != null && has(object.metadata.labels) ? dyn(object.metadata.labels) : dyn({})'
+    name: newLabels
+  - expression: 'oldObject != null && has(oldObject.metadata.annotations) ? dyn(oldObject.metadata.annotations) : dyn({})'
+    name: oldAnnotations
+  - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
+    name: newAnnotations
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+    name: ownAnnotations
+  - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
+    name: ownLabels
+  - expression: variables.oldLabels.all(key, key in (variables.ownLabels + []) || (key in variables.newLabels && variables.oldLabels[key] == variables.newLabels[key])) && variables.newLabels.all(key, key in (variables.ownLabels + []) || key in variables.oldLabels) && variables.oldAnnotations.all(key, key in (variables.ownAnnotations + []) || (key in variables.newAnnotations && variables.oldAnnotations[key] == variables.newAnnotations[key])) && variables.newAnnotations.all(key, key in (variables.ownAnnotations + []) || key in variables.oldAnnotations)
+    name: labelsAndAnnotationsUnchanged
+  - expression: 'false'
+    name: jobsEnabled
+  - expression: '[]'
+    name: jobSecrets
+  - expression: '[]'
+    name: jobServiceAccounts
+  - expression: '[]'
+    name: unrestrictedNamespaces
+  - expression: '[]'
+    name: podNamespaces
+  - expression: 'false'
+    name: hasClusterPodRule
+  - expression: variables.target in variables.podNamespaces || (variables.hasClusterPodRule && variables.target != 'kube-system')
+    name: manifestsCreatePods
+  - expression: object == null || variables.manifestsCreatePods || variables.target in variables.unrestrictedNamespaces
+    name: isUnrestricted
+  - expression: dyn(object).spec.template.?metadata.orValue({})
+    name: podMetadata
+  - expression: dyn(object).spec.template.spec
+    name: pod
+  - expression: dyn(variables.pod.containers + variables.pod.?initContainers.orValue([]))
+    name: containers
+  - expression: dyn(variables.pod.?volumes.orValue([]))
+    name: volumes
+  - expression: variables.target + '/'
+    name: prefix
+  - expression: string(variables.pod.?serviceAccountName.orValue('default'))
+    name: account
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
   annotations:
-    rollout.example.com/values: '{"manifests":{"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false},"workloads":{"namespaces":[]}}'
+    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]}},"manifests":{"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false},"workloads":{"namespaces":[]}}'
   labels:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout
@@ -457,6 +562,7 @@ spec:
       - DELETE
       resources:
       - cronjobs
+      - jobs
       scope: '*'
     - apiGroups:
       - coordination.k8s.io
@@ -495,7 +601,7 @@ spec:
   - expression: variables.inAgentNamespace || !(variables.target in ["rollout-members","rollout-enrollment"] + [variables.controllerNamespace])
     messageExpression: '''the agent may not change objects in namespace '' + variables.target + '', which is reserved for the hub'''
     reason: Forbidden
-  - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in [])'
+  - expression: '!(variables.target == ''kube-system'' || variables.inAgentNamespace) || variables.isState || variables.manifestsEnabled || (variables.isImageRollout && variables.target in []) || (variables.resource == ''batch/jobs'' && request.operation != ''UPDATE'')'
     message: the agent may not change workloads in kube-system or its own namespace, nor other objects there; to allow image changes, list the namespace in workloads.namespaces in the rollout-member chart; to allow other changes in kube-system, list it in manifests.namespaced
     reason: Forbidden
   - expression: '!variables.isState || variables.resource == ''rollout.example.com/rolloutassignments'' || (variables.isCrd && variables.objectName == ''rolloutassignments.rollout.example.com'') || (variables.inAgentNamespace && (variables.stateId.matches(''^/configmaps/cluster-agent-(manifests|bundle|chunk)-'') || variables.stateId in [''/configmaps/cluster-agent-fences'', ''/secrets/cluster-agent-tls'', ''coordination.k8s.io/leases/cluster-agent'']))'
@@ -659,6 +765,19 @@ spec:
     name: newTemplate
   - expression: variables.manifestsEnabled || oldObject == null
     name: skipComparison
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: cluster-agent
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: cluster-agent-jobs-rollout-system
+spec:
+  policyName: cluster-agent-jobs-rollout-system
+  validationActions:
+  - Deny
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -38,6 +38,7 @@ discovery:
   - system:authenticated
 dnsConfig: {}
 extraArgs: []
+extraContainers: []
 extraEnv: []
 extraVolumeMounts: []
 extraVolumes: []
@@ -85,6 +86,12 @@ prometheus:
 registries: []
 remoteAgents:
   affinity: {}
+  analysis:
+    jobs:
+      enabled: false
+      secrets: []
+      serviceAccounts: []
+      unrestrictedNamespaces: []
   deleteStuckPods: true
   extraArgs: []
   imagePullSecrets: []

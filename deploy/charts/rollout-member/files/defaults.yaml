@@ -2,6 +2,12 @@
 admission:
   ignoredMetadataKeys: []
 affinity: {}
+analysis:
+  jobs:
+    enabled: false
+    secrets: []
+    serviceAccounts: []
+    unrestrictedNamespaces: []
 commonLabels: {}
 dnsConfig: {}
 extraArgs: []
