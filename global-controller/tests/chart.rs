@@ -77,6 +77,36 @@ async fn default_values_have_no_source_and_read_only_the_ca_secrets() {
 }
 
 #[tokio::test]
+async fn authentication_guide_values_grant_their_secrets_and_run_their_sidecars() {
+    let dir = TestDir::new("chart-authentication").unwrap();
+    let file = dir.path().join("values.yaml");
+    let guide = std::fs::read_to_string(e2e::repository().join("docs/guides/source-authentication.md")).unwrap();
+    let (mut secrets, mut sidecars) = (Vec::new(), Vec::new());
+    for block in guide.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()) {
+        std::fs::write(&file, block).unwrap();
+        let objects = render_hub_chart(&["--values", file.to_str().unwrap(), "--set=remoteAgents.replicas=1"]).await;
+        assert_eq!(config(&objects).settings.sources.len(), 1);
+        secrets.extend(readable_secrets(&objects).split_off(CA_SECRETS.len()));
+
+        let values: Value = crds::yaml::from_str(block).unwrap();
+        let find = |kind: &str| {
+            objects.iter().find(|object| object["kind"] == kind && object["metadata"]["name"] == "global-controller")
+        };
+        assert_eq!(find("ServiceAccount").unwrap()["metadata"]["annotations"], values["serviceAccount"]["annotations"]);
+        let (pod, label) = (&find("StatefulSet").unwrap()["spec"]["template"], "azure.workload.identity/use");
+        assert_eq!(pod["metadata"]["labels"][label], values["podLabels"][label]);
+        assert_eq!(pod["spec"]["containers"][1]["args"], values["extraContainers"][0]["args"]);
+        for sidecar in objects.iter().filter_map(|object| object.pointer("/spec/template/spec/containers/1")) {
+            let restricted = serde_json::json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
+            assert_eq!(sidecar["securityContext"], restricted);
+            sidecars.push(sidecar["name"].clone());
+        }
+    }
+    assert_eq!(secrets, ["metrics-client", "metrics-keys", "metrics-client"]);
+    assert_eq!(sidecars, ["sigv4-proxy", "frontend", "aad-auth-proxy"], "only the controller's pod has a sidecar");
+}
+
+#[tokio::test]
 async fn source_alertmanager_and_gate_values_reach_the_controller_config() {
     let dir = TestDir::new("chart").unwrap();
     let file = dir.path().join("values.yaml");

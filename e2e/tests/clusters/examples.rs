@@ -101,6 +101,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("job-analysis.yaml");
     // `web_analysis.rs` runs this one.
     tested.insert("web-analysis.yaml");
+    // `rings.rs` runs these.
+    tested.extend(["rings.yaml", "oauth2-values.yaml"]);
     assert_eq!(examples.keys().map(String::as_str).collect::<BTreeSet<_>>(), tested);
     for file in tested {
         assert!(index.contains(&format!("({file})")), "examples/README.md does not link to {file}");
@@ -132,6 +134,34 @@ fn examples_with_prometheus_reach_expected_state() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
         check_examples(playground, &WITH_PROMETHEUS, 5).await;
+    });
+}
+
+/// `global-controller/tests/prometheus/templates.rs` tests the verdicts of these templates.
+#[test]
+fn shipped_templates_are_indexed_and_pass_the_preflight() {
+    shared::TWO_WITH_PROMETHEUS.run(async |playground| {
+        let (hub, templates) = (playground.kubectl(), read_files("examples/templates"));
+        let all = templates.values().cloned().collect::<Vec<_>>().join("---\n");
+        hub.ok_with_input(&["apply", "--validate=strict", "-f", "-"], &all).await.unwrap();
+        for file in templates.keys() {
+            assert!(read_files("examples")["README.md"].contains(&format!("(templates/{file})")), "{file}");
+            let names = BTreeSet::from([file.trim_end_matches(".yaml"), "pod-restarts"]);
+            let references: Vec<_> = names.iter().map(|name| json!({"templateName": name})).collect();
+            let mut rollout: Value = crds::yaml::from_str(&read_files("examples")["canary.yaml"]).unwrap();
+            rollout["spec"]["analysis"] = json!({"templates": references});
+            // The playground has none of these metrics, so the warning shows that Prometheus ran the queries.
+            eventually(&format!("plan to accept {file}"), || async {
+                let plan = playground.plugin().ok_with_input(&["plan", "-f", "-"], &rollout.to_string()).await?;
+                Ok(if plan.contains("found no series") && !plan.contains("would not start") {
+                    Ok(())
+                } else {
+                    Err(plan)
+                })
+            })
+            .await;
+        }
+        hub.ok_with_input(&["delete", "-f", "-"], &all).await.unwrap();
     });
 }
 

@@ -63,6 +63,7 @@ mod recreation;
 mod released;
 mod releases;
 mod render;
+mod rings;
 mod rollback;
 mod secrets;
 mod stages;

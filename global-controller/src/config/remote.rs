@@ -10,7 +10,7 @@ mod oauth2;
 #[cfg(test)]
 mod oauth2_test;
 
-pub(crate) use client::{Authorized, ServerClient};
+pub(crate) use client::{RequestSetup, ServerClient};
 pub(crate) use credentials::{Authorization, CredentialPurpose};
 pub use credentials::{SECRET_LABEL, Secrets};
 pub(crate) use error::RequestError;

@@ -8,4 +8,5 @@ mod exporter;
 mod fakes;
 mod real;
 mod secrets;
+mod templates;
 mod vectors;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::circuit_breaker::CircuitBreaker;
 use crate::common::backoff::Backoff;
 use crate::common::metrics::QueryMetrics;
-use crate::config::remote::{Authorized, CredentialPurpose, RequestError, Secrets, ServerClient};
+use crate::config::remote::{CredentialPurpose, RequestError, RequestSetup, Secrets, ServerClient};
 use crate::config::{Server, SourceConfig};
 
 /// Backoff before the first retry. It doubles for each further retry.
@@ -68,14 +68,14 @@ impl Source {
         let mut backoff = Backoff::new(INITIAL_BACKOFF, Duration::MAX);
         for retries_left in (0..=self.config.retries).rev() {
             // Check this before the breaker, because missing credentials say nothing about the server.
-            let authorized = match await_credentials(self.client.authorize(), deadline).await {
+            let setup = match await_credentials(self.client.authorize(), deadline).await {
                 Ok(ready) => ready,
                 Err(failure) => return QueryResponse::failed(failure),
             };
             if !self.with_breaker(|breaker| breaker.try_acquire(Instant::now())) {
                 return last_response;
             }
-            let (response, health) = self.attempt(&authorized, request, deadline).await;
+            let (response, health) = self.attempt(&setup, request, deadline).await;
             match health {
                 ServerHealth::Healthy => self.with_breaker(CircuitBreaker::record_success),
                 ServerHealth::Unhealthy => self.record_failure(&response),
@@ -103,20 +103,20 @@ impl Source {
     }
 
     /// Sends the query, and repeats it once if the server rejects credentials for which there are newer ones.
-    async fn attempt(&self, authorized: &Authorized, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
-        let outcome = self.send(authorized, request, deadline).await;
+    async fn attempt(&self, setup: &RequestSetup, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
+        let outcome = self.send(setup, request, deadline).await;
         let QueryResponse::Instant(QueryOutput::Failed(QueryFailure::Http { status, .. })) = outcome.0 else {
             return outcome;
         };
-        match await_credentials(self.client.renew_if_rejected(authorized, status), deadline).await {
+        match await_credentials(self.client.renew_if_rejected(setup, status), deadline).await {
             Ok(Some(renewed)) => self.send(&renewed, request, deadline).await,
             Ok(None) => outcome,
             Err(failure) => (QueryResponse::failed(failure), outcome.1),
         }
     }
 
-    async fn send(&self, authorized: &Authorized, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
-        let Authorized { client, headers } = authorized;
+    async fn send(&self, setup: &RequestSetup, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
+        let RequestSetup { client, headers } = setup;
         let attempt_timeout = self.config.timeout.min(deadline.saturating_duration_since(Instant::now()));
         let mut outcome =
             send_query(client.clone(), &self.config.address, headers.clone(), request, attempt_timeout).await;

@@ -18,7 +18,7 @@ pub(crate) struct ServerClient {
 }
 
 /// An HTTP client that follows no redirects, and the headers that each request needs.
-pub(crate) struct Authorized {
+pub(crate) struct RequestSetup {
     pub client: Client,
     pub headers: HeaderMap,
 }
@@ -48,21 +48,21 @@ impl ServerClient {
     }
 
     /// Returns the client and the current headers, for a caller that cannot use [`Self::send`].
-    pub(crate) async fn authorize(&self) -> Result<Authorized, RequestError> {
+    pub(crate) async fn authorize(&self) -> Result<RequestSetup, RequestError> {
         let client = self.connection.client().await?;
         let mut headers = self.authorization.headers(Instant::now()).await?;
         if let Some(tokens) = &self.tokens {
             headers.insert(AUTHORIZATION, tokens.header(Instant::now()).await?);
         }
-        Ok(Authorized { client, headers })
+        Ok(RequestSetup { client, headers })
     }
 
     /// Reloads the credentials if the HTTP `status` rejects them, and returns them if they differ from `used`.
     pub(crate) async fn renew_if_rejected(
         &self,
-        used: &Authorized,
+        used: &RequestSetup,
         status: u16,
-    ) -> Result<Option<Authorized>, RequestError> {
+    ) -> Result<Option<RequestSetup>, RequestError> {
         // Some proxies respond to an expired token with 403.
         if !matches!(status, 401 | 403) {
             return Ok(None);

@@ -52,9 +52,9 @@ const ERROR_CODES: [&str; 10] = [
 ];
 
 /// The access token of one server.
-pub(super) struct TokenCache(Arc<Mutex<State>>);
+pub(super) struct TokenCache(Arc<Mutex<TokenSlot>>);
 
-struct State {
+struct TokenSlot {
     endpoint: TokenEndpoint,
     /// The result of the last fetch, and the time until which it is reused.
     cached: Option<(Result<HeaderValue, RequestError>, Instant)>,
@@ -93,35 +93,35 @@ impl TokenCache {
             methods: [ClientAuthentication::Basic, ClientAuthentication::Body],
         };
         let backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
-        Self(Arc::new(Mutex::new(State { endpoint, cached: None, backoff, invalidated_at: None })))
+        Self(Arc::new(Mutex::new(TokenSlot { endpoint, cached: None, backoff, invalidated_at: None })))
     }
 
     /// Returns the `Authorization` header. Concurrent callers share one fetch and its result, even a failure.
     pub(super) async fn header(&self, now: Instant) -> Result<HeaderValue, RequestError> {
-        let mut state = Arc::clone(&self.0).lock_owned().await;
-        if let Some((result, until)) = &state.cached
+        let mut slot = Arc::clone(&self.0).lock_owned().await;
+        if let Some((result, until)) = &slot.cached
             && now < *until
         {
             return result.clone();
         }
         // The task outlives a caller that times out. Otherwise, each waiting caller would start the fetch over.
-        let refreshed = tokio::spawn(async move { state.refresh(now).await }).await;
+        let refreshed = tokio::spawn(async move { slot.refresh(now).await }).await;
         refreshed.map_err(|_| RequestError::Outage("the OAuth2 token request was interrupted".to_owned()))?
     }
 
     /// Discards a token that the server rejected, unless another caller has already replaced it.
     pub(super) async fn invalidate(&self, rejected: &HeaderValue, now: Instant) {
-        let mut state = self.0.lock().await;
-        if matches!(&state.cached, Some((Ok(current), _)) if current == rejected)
-            && state.invalidated_at.is_none_or(|at| now >= at + INVALIDATION_INTERVAL)
+        let mut slot = self.0.lock().await;
+        if matches!(&slot.cached, Some((Ok(current), _)) if current == rejected)
+            && slot.invalidated_at.is_none_or(|at| now >= at + INVALIDATION_INTERVAL)
         {
-            state.cached = None;
-            state.invalidated_at = Some(now);
+            slot.cached = None;
+            slot.invalidated_at = Some(now);
         }
     }
 }
 
-impl State {
+impl TokenSlot {
     async fn refresh(&mut self, now: Instant) -> Result<HeaderValue, RequestError> {
         let started = Instant::now();
         let (result, reuse_for) = match self.endpoint.fetch().await {
