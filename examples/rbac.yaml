@@ -9,6 +9,9 @@ rules:
 - apiGroups: [rollout.example.com]
   resources: [rolloutactions]
   verbs: [get, list, watch, create]
+- apiGroups: [rollout.example.com]
+  resources: [rolloutanalysistemplates]
+  verbs: [get, list, watch]
 ---
 # What one team may do in the namespace shop of the member clusters.
 apiVersion: rbac.authorization.k8s.io/v1

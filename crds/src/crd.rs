@@ -3,25 +3,29 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 
-use crate::{ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAssignment, short_sha256};
+use crate::{
+    ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAnalysisTemplate, RolloutAssignment, short_sha256,
+};
 
 /// The annotation that holds a CRD's release version and content hash, such as "0.1.0+7a5c01e2".
 const RELEASE_ANNOTATION: &str = "rollout.example.com/release";
 
 /// Returns all CRDs with their file names: the hub's CRDs first, then the members' CRD.
-pub fn all() -> [(&'static str, CustomResourceDefinition); 4] {
-    let [rollouts, members, actions] = for_hub();
+pub fn all() -> [(&'static str, CustomResourceDefinition); 5] {
+    let [rollouts, members, actions, templates] = for_hub();
     [
         ("clusterscoperollouts.yaml", rollouts),
         ("memberclusters.yaml", members),
         ("rolloutactions.yaml", actions),
+        ("rolloutanalysistemplates.yaml", templates),
         ("rolloutassignments.yaml", for_member()),
     ]
 }
 
 /// Returns the CRDs that are installed on the hub.
-pub fn for_hub() -> [CustomResourceDefinition; 3] {
-    [ClusterScopeRollout::crd(), MemberCluster::crd(), RolloutAction::crd()].map(with_release_annotation)
+pub fn for_hub() -> [CustomResourceDefinition; 4] {
+    [ClusterScopeRollout::crd(), MemberCluster::crd(), RolloutAction::crd(), RolloutAnalysisTemplate::crd()]
+        .map(with_release_annotation)
 }
 
 /// Returns the CRD that is installed on each member.

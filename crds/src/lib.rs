@@ -54,9 +54,10 @@ pub use v1alpha1::action::{
     ActionKind, ActionOutcome, ActionTarget, RolloutAction, RolloutActionSpec, RolloutActionStatus,
 };
 pub use v1alpha1::analysis::{
-    AlertGate, Analysis, Compare, Confidence, ControlGroup, MeasuredFrom, OnNoData, ParsePercentageError, Percentage,
-    PrometheusRef, QueryLanguage, SuccessRate, Watchdog,
+    AlertGate, Analysis, AnalysisArgument, Compare, Confidence, ControlGroup, MeasuredFrom, OnNoData,
+    ParsePercentageError, Percentage, PrometheusRef, QueryLanguage, SuccessRate, TemplateReference, Watchdog,
 };
+pub use v1alpha1::analysis_template::{RolloutAnalysisTemplate, RolloutAnalysisTemplateSpec, TemplateArgument};
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
@@ -95,6 +96,6 @@ pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};
 pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirement};
 pub use v1alpha1::stage::{IMPLICIT_STAGE, Stage};
 pub use v1alpha1::status::{
-    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, RollbackStatus, StagePhase,
-    StageStatus, Verdict, WaitingOn as WaitingOnStatus,
+    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, PinnedTemplate, RollbackStatus,
+    StagePhase, StageStatus, Verdict, WaitingOn as WaitingOnStatus,
 };

@@ -2,6 +2,7 @@
 
 pub(crate) mod action;
 pub(crate) mod analysis;
+pub(crate) mod analysis_template;
 pub(crate) mod assignment;
 pub(crate) mod canary;
 pub(crate) mod duration;

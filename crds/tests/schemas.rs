@@ -88,9 +88,13 @@ fn crds_are_cluster_scoped_with_status_and_short_names() {
         ("ClusterScopeRollout", "csro"),
         ("MemberCluster", "mc"),
         ("RolloutAction", "ra"),
+        ("RolloutAnalysisTemplate", "roat"),
         ("RolloutAssignment", "roas"),
     ];
-    assert_eq!(found, expected.map(|(kind, short)| (kind.to_owned(), short.to_owned(), true)));
+    assert_eq!(
+        found,
+        expected.map(|(kind, short)| (kind.to_owned(), short.to_owned(), kind != "RolloutAnalysisTemplate"))
+    );
 }
 
 #[test]

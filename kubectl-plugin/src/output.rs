@@ -40,9 +40,11 @@ pub(crate) fn format_notes(
     format_time: impl Fn(Timestamp) -> String,
 ) -> Vec<String> {
     let queued = status.queued_revision.as_ref().zip(status.revision.as_ref());
+    let outdated = status.analysis_templates.iter().find(|template| template.outdated);
     let notes = [
         queued.map(|(queued, running)| format!("revision {} is queued behind {}", queued.short(), running.short())),
         status.expedited_by.as_ref().map(|author| format!("expedited by {}", sanitize_line(author))),
+        outdated.map(|template| format!("template {} has changed since it was pinned", sanitize_line(&template.name))),
         rollback_window_end(status).map(|end| format!("rollback window ends {}", format_time(end))),
     ];
     notes.into_iter().flatten().collect()

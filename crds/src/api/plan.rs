@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{Approval, ClusterScopeRollout, MemberCluster, ObjectRef, Revision, Verdict, WaitingOnStatus};
+use crate::{
+    Approval, ClusterScopeRollout, MemberCluster, ObjectRef, Revision, RolloutAnalysisTemplate, Verdict,
+    WaitingOnStatus,
+};
 
 /// A request for the plan of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,6 +21,10 @@ pub struct PlanRequest {
     /// hub, or is added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<MemberCluster>,
+    /// Templates that would be applied together with the rollout. Each one replaces the template of the same name on the
+    /// hub, or is added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub templates: Vec<RolloutAnalysisTemplate>,
     /// The length of the period to back-test the gates against, in seconds: 60 to 2592000 (30 days). If unset, no
     /// back-test runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]

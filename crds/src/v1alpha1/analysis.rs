@@ -17,10 +17,24 @@ use super::metric::Metric;
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.prometheus))").message("prometheus must not be set when from is Member; each agent queries its own --prometheus-url").reason(Reason::FieldValueInvalid).field_path(".prometheus"))]
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.compare))").message("compare must not be set when from is Member; it requires one Prometheus with metrics for both groups").reason(Reason::FieldValueInvalid).field_path(".compare"))]
-#[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member') || (has(self.successRate) ? has(self.successRate.good) : (has(self.metrics) && size(self.metrics) > 0))").message("when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have").reason(Reason::FieldValueInvalid).field_path(".from"))]
+#[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member') || (has(self.successRate) ? has(self.successRate.good) : (has(self.templates) || has(self.metrics) && size(self.metrics) > 0))").message("when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have").reason(Reason::FieldValueInvalid).field_path(".from"))]
 #[x_kube(validation = Rule::new("!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))").message("background requires metrics when compare is set, because successRate is then measured only during pauses").reason(Reason::FieldValueInvalid).field_path(".background"))]
 #[x_kube(validation = Rule::new("!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in ['success-rate', 'success-rate-drop'])").message("the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid).field_path(".metrics"))]
 pub struct Analysis {
+    /// The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
+    /// TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData, maxPause and background
+    /// override the values in the templates. from, prometheus and queryLanguage apply to the templates that set neither
+    /// from nor prometheus. A run pins its templates when it starts, and does not start while one is missing (reason
+    /// TemplateMissing). At most 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["templateName"]))]
+    pub templates: Vec<TemplateReference>,
+    /// The values of `{{args.NAME}}` in the templates and metrics. The args of spec.analysis apply to all stages, and a
+    /// stage can override them by name. An analysis that has only args supplies these values and otherwise counts as
+    /// unset. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub args: Vec<AnalysisArgument>,
     /// The Prometheus to query. Defaults to the first source in the controller's configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prometheus: Option<PrometheusRef>,
@@ -29,15 +43,15 @@ pub struct Analysis {
     /// the clusters' metrics. With Member, every query is measured per cluster, prometheus and compare must be unset,
     /// and successRate requires good and total, because the default queries may select the cluster by a label that its
     /// local Prometheus does not have. Defaults to Hub.
-    #[serde(default)]
-    pub from: MeasuredFrom,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<MeasuredFrom>,
     /// The language of the queries: PromQL, MetricsQL (VictoriaMetrics), or Other for any other dialect, including
     /// PromQL syntax that is newer than the controller. Only PromQL is checked for syntax errors and batched across
     /// clusters; other queries are sent as written. Defaults to the queryLanguage of the source, and to PromQL with
     /// prometheus.address or from: Member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query_language: Option<QueryLanguage>,
-    /// The required request success rate. If neither successRate nor metrics is set, the controller's default gate
+    /// The required request success rate. If the analysis measures nothing else, the controller's default gate
     /// applies (gates.successRate, at least 99.5% unless configured otherwise).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub success_rate: Option<SuccessRate>,
@@ -56,9 +70,9 @@ pub struct Analysis {
     pub alerts: Option<AlertGate>,
     /// The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
     /// always taken at the end of the pause. 5s to 1h. Defaults to 30s.
-    #[serde(default = "default_interval")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "interval_schema")]
-    pub interval: Seconds,
+    pub interval: Option<Seconds>,
     /// The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
     /// during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
     /// metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
@@ -69,31 +83,52 @@ pub struct Analysis {
     /// The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
     /// metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
     /// Defaults to 0, so the first failed measurement fails the gate.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1000))]
-    pub failure_limit: i64,
+    pub failure_limit: Option<i64>,
     /// The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
     /// effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
-    #[serde(default = "default_min_samples")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
-    pub min_samples: i64,
+    pub min_samples: Option<i64>,
     /// What to do when a pause ends and the latest measurement has no data, meaning no series or fewer requests than
     /// minRequests. Hold: the run waits and keeps measuring. Rollback: every updated cluster is rolled back. Query
     /// errors and timeouts always put the run on hold. Defaults to Hold.
-    #[serde(default)]
-    pub on_no_data: OnNoData,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_no_data: Option<OnNoData>,
     /// How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
     /// the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
     /// soon as the pause ends.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
-    pub max_pause: Seconds,
+    pub max_pause: Option<Seconds>,
     /// Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
     /// run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
     /// starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
     /// pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
-    #[serde(default)]
-    pub background: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub background: Option<bool>,
+}
+
+/// A reference to a RolloutAnalysisTemplate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TemplateReference {
+    /// The name of the RolloutAnalysisTemplate.
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub template_name: String,
+}
+
+/// An argument of an analysis.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AnalysisArgument {
+    /// The name in `{{args.NAME}}`. 1 to 63 letters, digits, hyphens and underscores.
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[A-Za-z0-9_-]+$"))]
+    pub name: String,
+    /// The value, which can contain placeholders such as `{{workload}}`. A value that would change the syntax of a
+    /// template's query, condition or URL holds the run (reason TemplateInvalid). At most 1024 characters.
+    #[schemars(length(max = 1024))]
+    pub value: String,
 }
 
 /// The component that queries Prometheus.
@@ -298,14 +333,6 @@ fn default_watchdog() -> String {
 
 fn default_silent_seconds() -> i64 {
     300
-}
-
-fn default_interval() -> Seconds {
-    Seconds(30)
-}
-
-fn default_min_samples() -> i64 {
-    1
 }
 
 /// A ratio that is stored in millionths and serialized as a percentage, such as "99.5%".

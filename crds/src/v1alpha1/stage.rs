@@ -58,8 +58,8 @@ pub struct Stage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_failures: Option<IntOrPercent>,
-    /// The analysis for the clusters of this stage, which replaces spec.analysis. Requires a soak or a step with a
-    /// pause. Defaults to spec.analysis.
+    /// The analysis for the clusters of this stage, which replaces spec.analysis except for its args. Requires a soak
+    /// or a step with a pause. Defaults to spec.analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
 }

@@ -72,6 +72,10 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub expedited_by: Option<String>,
+    /// The RolloutAnalysisTemplates that the run has pinned, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 136), extend("x-kubernetes-list-type" = "atomic"))]
+    pub analysis_templates: Vec<PinnedTemplate>,
     /// The successful run that kubectl clusterrollout rollback would roll back. Unset once the next run has changed a
     /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -310,6 +314,19 @@ pub struct GateStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(max = 1024)), extend("x-kubernetes-list-type" = "atomic"))]
     pub warnings: Vec<String>,
+}
+
+/// The version of a RolloutAnalysisTemplate that a run uses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PinnedTemplate {
+    /// The name of the template.
+    #[schemars(length(max = 63))]
+    pub name: String,
+    /// The metadata.generation of the pinned version.
+    pub generation: i64,
+    /// Whether the template has been edited or deleted since it was pinned.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated: bool,
 }
 
 /// The verdict of a measurement or of a whole gate.

@@ -21,7 +21,7 @@ const AGENT: &str = "cluster-agent";
 const PLUGIN: &str = "kubectl-clusterrollout";
 const CHARTS: [&str; 2] = ["rollout-hub", "rollout-member"];
 /// The hub's CRDs.
-const HUB_CRDS: [&str; 3] = ["clusterscoperollouts", "memberclusters", "rolloutactions"];
+const HUB_CRDS: [&str; 4] = ["clusterscoperollouts", "memberclusters", "rolloutactions", "rolloutanalysistemplates"];
 
 /// Build release images and artifacts without a container engine.
 #[derive(Parser)]

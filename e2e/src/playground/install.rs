@@ -75,7 +75,9 @@ impl<'a> Installation<'a> {
         hub.kubectl().apply_unvalidated(&objects::to_yaml(&self.manifests.hub_objects().await?)?).await?;
         progress.line("hub: cluster is ready, chart installed");
         try_join_all(controllers.iter().map(|controller| controller.slot.wait_until_ready())).await?;
-        hub.kubectl().wait_for_resources(&["clusterscoperollouts,memberclusters,rolloutactions"]).await?;
+        hub.kubectl()
+            .wait_for_resources(&["clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates"])
+            .await?;
         let leader = self.fleet.leader().await?.id.unwrap_or_default();
         progress.line(format!("Controllers ready: {} (leader: {leader})", controllers.len()));
         Ok(runner)

@@ -68,6 +68,7 @@ mod rollback;
 mod secrets;
 mod stages;
 mod teams;
+mod templates;
 mod ten_members;
 mod tutorials;
 mod two_members;

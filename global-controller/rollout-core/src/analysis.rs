@@ -24,7 +24,10 @@ pub(crate) mod window;
 use crds::GateMode;
 
 use crate::model::claims::targets;
-use crate::{Address, Analysis, Clock, Gate, GateId, GateSettings, Millis, Rollout, RolloutState, Run, RunPhase};
+use crate::{
+    Address, Analysis, Clock, Gate, GateId, GateSettings, Millis, Pipeline, Rollout, RolloutState, Run, RunPhase,
+    TemplateProblem,
+};
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
@@ -94,9 +97,11 @@ pub enum SourceKind {
     Web,
 }
 
-/// A metric source that a rollout needs but cannot use.
+/// A metric source or template that a rollout needs but cannot use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MissingSource {
+    /// The analysis templates cannot be resolved.
+    Template(TemplateProblem),
     /// The source is not configured.
     Unknown {
         /// The list of sources.
@@ -131,7 +136,19 @@ pub enum MissingSource {
 /// A rollout without `analysis` needs no source, and `gates.whenUnconfigured` applies instead. Addresses are checked
 /// against the current configuration, not against the run's stored defaults.
 pub(crate) fn missing_source(rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
-    rollout.pipeline.analyses().find_map(|(_, analysis)| {
+    missing_source_in(&rollout.pipeline, rollout, settings)
+}
+
+/// Like [`missing_source`], with the templates that `run` has pinned.
+pub(crate) fn missing_source_in_run(run: &Run, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
+    missing_source_in(&rollout.pipeline_for(&run.pipeline), rollout, settings)
+}
+
+fn missing_source_in(pipeline: &Pipeline, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
+    if let Some(problem) = &pipeline.resolution.problem {
+        return Some(MissingSource::Template(problem.clone()));
+    }
+    pipeline.analyses().find_map(|(_, analysis)| {
         let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
         missing_source_of(analysis, rollout, settings)
             .or_else(|| web_sources.find_map(|name| missing_web_source(name, rollout, settings)))

@@ -130,7 +130,11 @@ impl Decider {
         draft.has_more |= is_spec_outdated;
         let selection = selection
             .filter(|_| !is_spec_outdated && !has_new_action(state, &inputs) && can_decide_incrementally(&draft));
-        let (decision, mut carryover) = finish::finish_decision(draft, state);
+        let (mut decision, mut carryover) = finish::finish_decision(draft, state);
+        // A hold is recorded last, so the next decision takes the templates that were corrected before it began.
+        let has_outdated_templates = state.header.held_for.is_none() && decision.state.takes_newer_templates(&inputs);
+        decision.has_more |= has_outdated_templates;
+        let selection = selection.filter(|_| !has_outdated_templates);
         // Committing this decision changes the records and assignments of these members, so the next decision must
         // reexamine them.
         carryover

@@ -169,9 +169,23 @@ pub struct Analysis {
     pub alerts: Option<AlertRule>,
     /// When and how often to measure.
     pub schedule: AnalysisSchedule,
+    /// The referenced templates by name, with their arguments substituted. `None` if the analysis references none, and
+    /// empty while they are not resolved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub templates: Option<BTreeMap<String, Self>>,
 }
 
 impl Analysis {
+    /// Returns the resolved templates with their names.
+    pub(crate) fn templates(&self) -> impl Iterator<Item = (&String, &Self)> {
+        self.templates.iter().flatten()
+    }
+
+    /// Returns the analysis itself and its templates. All other methods concern only one of these parts.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.templates().map(|(_, template)| template))
+    }
+
     /// Returns the rollout's own queries, each with its path below the analysis at `field`.
     pub fn queries(&self, field: &str) -> Vec<(String, &Template)> {
         let rate = self.success_rate.iter().filter_map(|rate| rate.queries.as_ref());
@@ -191,7 +205,9 @@ impl Analysis {
 
     /// Returns whether the analysis measures the success rate, which is the default if it measures nothing else.
     fn has_success_rate(&self) -> bool {
-        self.success_rate.is_some() || self.max_drop.is_some() || (self.metrics.is_empty() && self.alerts.is_none())
+        self.success_rate.is_some()
+            || self.max_drop.is_some()
+            || (self.metrics.is_empty() && self.alerts.is_none() && self.templates.is_none())
     }
 
     /// Returns all metrics of the analysis, with the run's defaults applied.
@@ -219,8 +235,12 @@ impl Analysis {
 
     /// Returns whether the analysis queries a configured Prometheus source.
     pub(crate) fn needs_source(&self) -> bool {
-        let has_queries = self.has_success_rate() || self.metrics.iter().any(|metric| metric.rule.check().is_none());
-        self.from.is_hub() && has_queries && self.address.is_none()
+        self.from.is_hub() && self.has_queries() && self.address.is_none()
+    }
+
+    /// Returns whether the analysis queries any Prometheus.
+    pub(crate) fn has_queries(&self) -> bool {
+        self.has_success_rate() || self.metrics.iter().any(|metric| metric.rule.check().is_none())
     }
 }
 
@@ -295,9 +315,9 @@ impl AnalysisSchedule {
 pub struct Gate {
     /// The metrics to measure. Empty if the gate checks only alerts.
     pub metrics: Vec<Metric>,
-    /// The alerts that fail the gate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub alerts: Option<AlertRule>,
+    /// The alerts that fail the gate. The analysis and each of its templates can have one rule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alerts: Vec<AlertRule>,
     /// The seconds after the start of the pause during which insufficient evidence is not reported as a hold.
     pub max_pause_seconds: u32,
     /// Whether anything is also measured outside of pauses.
@@ -428,6 +448,12 @@ impl Metric {
         Some(Self { name: SUCCESS_RATE_DROP.to_owned(), rule, ..self.clone() })
     }
 
+    /// Returns whether this metric compares the success rate `rate` with the control group.
+    pub(crate) fn compares(&self, rate: &Self) -> bool {
+        let template = self.name.strip_suffix(SUCCESS_RATE_DROP).filter(|_| self.rule.is_comparison());
+        template.is_some_and(|template| rate.name.strip_prefix(template) == Some(SUCCESS_RATE))
+    }
+
     /// Returns whether the metric is measured separately for each member.
     pub(crate) fn is_per_member(&self) -> bool {
         // Both groups of a comparison are queried together, so that they are compared over the same period.
@@ -468,12 +494,25 @@ impl Gate {
     ) -> Option<Self> {
         let default = payload.serves_requests().then(Analysis::default);
         let analysis = analysis.or(default.as_ref())?;
+        let mut gate = Self::of_part(analysis, defaults)?;
+        for (template, part) in analysis.templates() {
+            let Self { metrics, alerts, max_pause_seconds, background } = Self::of_part(part, defaults)?;
+            let with_prefix = |metric: Metric| Metric { name: format!("{template}.{}", metric.name), ..metric };
+            gate.metrics.extend(metrics.into_iter().map(with_prefix));
+            gate.alerts.extend(alerts);
+            gate.max_pause_seconds = gate.max_pause_seconds.max(max_pause_seconds);
+            gate.background |= background;
+        }
+        Some(gate)
+    }
+
+    fn of_part(analysis: &Analysis, defaults: Option<&GateDefaults>) -> Option<Self> {
         let metrics = match defaults.filter(|defaults| !(analysis.needs_source() && defaults.source.is_empty())) {
             Some(defaults) => analysis.resolve_metrics(defaults),
             None if analysis.has_success_rate() || !analysis.metrics.is_empty() => return None,
             None => Vec::new(),
         };
         let AnalysisSchedule { max_pause_seconds, background, .. } = analysis.schedule;
-        Some(Self { metrics, alerts: analysis.alerts.clone(), max_pause_seconds, background })
+        Some(Self { metrics, alerts: analysis.alerts.iter().cloned().collect(), max_pause_seconds, background })
     }
 }

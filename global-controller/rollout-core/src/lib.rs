@@ -90,6 +90,7 @@ pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;
 pub use model::state::{Header, Hold, LastSuccess, RolloutState};
 pub use model::target::{Target, TargetError};
+pub use model::templates::{AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences};
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
@@ -104,6 +105,7 @@ pub use status::alerts::{Alert, alerts};
 pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
 pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
 pub use status::{ConditionSummary, Summary, summarize};
+pub use validate::templates::resolve_templates;
 pub use validate::{validate, validate_with_artifact};
 
 /// Milliseconds since the Unix epoch.

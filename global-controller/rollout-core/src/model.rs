@@ -25,4 +25,5 @@ pub(crate) mod stability;
 pub(crate) mod stage_progress;
 pub(crate) mod state;
 pub(crate) mod target;
+pub(crate) mod templates;
 pub(crate) mod variables;

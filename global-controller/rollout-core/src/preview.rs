@@ -47,10 +47,15 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         ..PlanResponse::default()
     };
     plan.notes.extend(rollout.hooks.describe_excluded(usize::MAX));
+    plan.warnings.clone_from(&rollout.pipeline.resolution.warnings);
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return plan };
     variables::add_values(&payload.content, &members, inputs, &mut plan);
     plan.delivers = planned_content(payload, &members, &plan.variables, inputs);
     if would_restore(state, rollout, &members, inputs) {
+        // No missing source or template holds a revert.
+        let unusable =
+            missing_source(rollout, &inputs.gates).map(|source| WaitingOn::SourceMissing { source }.reason());
+        plan.waiting_on.take_if(|waiting| Some(waiting.reason.as_str()) == unusable);
         plan.notes.push(REVERT_NOTE.to_owned());
         return plan;
     }
@@ -66,6 +71,11 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     }
     if let Some(run) = state.run_ahead_of_queue(&with_rollout(inputs, rollout)) {
         plan.notes.push(format!("the revision is queued until run {} ends (onNewRevision: Queue)", run.number));
+    }
+    let is_in_progress = |run: &&Run| run.is_progressing() && run.revision == payload.revision;
+    if let Some(run) = state.run().filter(is_in_progress).filter(|run| rollout.has_newer_templates(&run.pipeline)) {
+        plan.notes
+            .push(format!("run {} keeps the earlier templates that it has pinned, unless it is retried", run.number));
     }
     if rollout.window_seconds > 0 {
         let window = format::duration(rollout.window_seconds.into());
@@ -308,7 +318,7 @@ impl Wave {
                 schedule: describe_schedule(metric, self.run.pause_seconds()),
             }
         };
-        let alerts = gate.alerts.as_ref().map(|rule| {
+        let alerts = gate.alerts.iter().map(|rule| {
             let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
             let criteria = format!("no alert with {} is firing", format::list(&labels));
             PlannedMetric {

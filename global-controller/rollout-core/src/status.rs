@@ -10,8 +10,8 @@ pub(crate) mod waiting;
 use std::collections::BTreeSet;
 
 use crds::{
-    ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, Revision, RollbackStatus,
-    StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
+    ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedTemplate, Revision,
+    RollbackStatus, StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
 };
 
 use crate::analysis::warnings::gate_warnings;
@@ -125,6 +125,7 @@ impl StatusView<'_> {
             stages: run.map(|run| self.stages(run)).unwrap_or_default(),
             queued_revision: self.queued_revision().cloned(),
             expedited_by: run.and_then(|run| run.expedited_by.clone()),
+            analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),
             rollback: self.rollback_status(),
             step: format::status_count(step),
             approval: run.and_then(|run| run.strategy.steps.get(run.step)?.approval),
@@ -296,6 +297,16 @@ impl StatusView<'_> {
         let blocked_members =
             if campaign.run.allows_catch_up() { Vec::new() } else { campaign.unassigned_members(records) };
         (campaign.failed_members(records), blocked_members)
+    }
+
+    fn pinned_templates(&self, run: &Run) -> Vec<PinnedTemplate> {
+        let current = self.inputs().desired.rollout().map(|rollout| &rollout.pipeline.resolution.hashes);
+        let pinned = run.pipeline.resolution.pinned.iter().map(|(name, template)| PinnedTemplate {
+            name: name.clone(),
+            generation: template.generation,
+            outdated: current.and_then(|hashes| hashes.get(name)).is_some_and(|hash| *hash != template.hash),
+        });
+        pinned.collect()
     }
 
     /// Returns the gate status, or `None` if the rollout has no pause, soak or background analysis.

@@ -4,11 +4,13 @@
 //! before a schema change.
 
 mod analysis;
+mod arguments;
 mod checks;
 mod manifests;
 mod objects;
 mod overrides;
 mod pipeline;
+pub(crate) mod templates;
 mod variables;
 mod workload;
 
@@ -59,7 +61,7 @@ pub fn validate_with_artifact(
     let uid = object.metadata.uid.clone().unwrap_or_default();
     problems.require(!uid.is_empty(), "metadata.uid", "", "must be set by the API server");
     check_targets("spec", &spec.target_clusters, spec.cluster_selector.as_ref(), &mut problems);
-    let pipeline = pipeline::check_pipeline(spec, &mut problems);
+    let (pipeline, references) = pipeline::check_pipeline(spec, &mut problems);
     let strategy = &spec.rollout_strategy;
     check_concurrency("spec.rolloutStrategy.maxConcurrency", strategy.max_concurrency, &mut problems);
     check_concurrency("spec.rollback.maxConcurrency", spec.rollback.max_concurrency, &mut problems);
@@ -115,6 +117,8 @@ pub fn validate_with_artifact(
         targets: spec.target_clusters.clone(),
         selector: spec.cluster_selector.clone(),
         pipeline: pipeline.into(),
+        pinned_pipeline: None,
+        references: (!references.analyses.is_empty()).then(|| references.into()),
         on_new_revision: strategy.on_new_revision,
         queued: None,
         depends_on,

@@ -1,4 +1,4 @@
-//! In-memory cache of the hub's `ClusterScopeRollout`, `MemberCluster` and `RolloutAction` objects.
+//! In-memory cache of the hub's rollouts, members, actions and analysis templates.
 
 pub(crate) mod actions;
 pub(super) mod annotations;
@@ -10,6 +10,7 @@ pub(crate) mod raw_object;
 mod revocations;
 pub(crate) mod rollout;
 pub(crate) mod shared;
+pub(crate) mod templates;
 mod validation;
 mod watch;
 
@@ -46,6 +47,7 @@ pub(crate) struct HubCache {
     /// The UIDs of rollouts whose final deletion, after finalizer removal, was observed, with the time of each.
     deletions: BTreeMap<String, Instant>,
     actions: ActionIndex,
+    pub templates: templates::TemplateIndex,
     /// The sizes of the objects of all kinds that are not small, by UID.
     large_objects: BTreeMap<String, ObjectSize>,
     /// The observed changes to members that revoke their certificates.
@@ -53,6 +55,7 @@ pub(crate) struct HubCache {
     rollouts_contact: ContactTimes,
     members_contact: ContactTimes,
     actions_contact: ContactTimes,
+    templates_contact: ContactTimes,
     /// The time at which this replica last became the leader.
     term_started_at: Option<Instant>,
 }
@@ -67,8 +70,12 @@ pub(crate) struct ContactTimes {
 }
 
 impl HubCache {
-    fn contact_times(&self) -> [ContactTimes; 3] {
-        [self.rollouts_contact, self.members_contact, self.actions_contact]
+    fn contact_times(&self) -> [ContactTimes; 4] {
+        [self.rollouts_contact, self.members_contact, self.actions_contact, self.templates_contact]
+    }
+
+    fn set_contact_times(&mut self, contact: ContactTimes) {
+        [self.rollouts_contact, self.members_contact, self.actions_contact, self.templates_contact] = [contact; 4];
     }
 
     /// Returns true if every kind was fully listed at least once.
@@ -163,7 +170,7 @@ impl HubCache {
     pub fn populate(&mut self, rollouts: Vec<crds::ClusterScopeRollout>, members: &[String]) -> Vec<Notification> {
         let now = Instant::now();
         let contact = ContactTimes { last_listed: Some(now), last_seen: Some(now) };
-        (self.rollouts_contact, self.members_contact, self.actions_contact) = (contact, contact, contact);
+        self.set_contact_times(contact);
         for name in members {
             self.add_member(name);
         }
@@ -207,6 +214,7 @@ mod tests {
             rollouts_contact: contact,
             members_contact: contact,
             actions_contact: contact,
+            templates_contact: contact,
             ..HubCache::default()
         }
     }
@@ -247,6 +255,7 @@ mod tests {
         cache.members_contact = ContactTimes { last_listed: Some(at(11)), last_seen: Some(at(11)) };
         assert!(!cache.is_fresh(at(11)), "the missing list may contain an abort");
         cache.actions_contact = ContactTimes { last_listed: Some(at(11)), last_seen: Some(at(11)) };
+        cache.templates_contact = cache.actions_contact;
         assert!(cache.is_fresh(at(12)));
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::{Caches, claims};
 use crate::cache::hub::HubRollout;
+use crate::cache::hub::rollout::unvalidated_problem;
 use crate::cache::mirror::StoredRollout;
 use crate::common::clock;
 
@@ -121,7 +122,7 @@ impl Caches {
         let claims_version = mirror.claims().version;
         drop(mirror);
         let (mut inputs, competitor_unvalidated_since) = self.add_reserved_claims(inputs, &state);
-        let unvalidated_since = object.and_then(HubRollout::unvalidated_since);
+        let unvalidated_since = self.apply_resolution(object, &state, &mut inputs);
         let postponed_until = match unvalidated_since {
             Some(since) => {
                 // Other actions would be rejected for an invalid spec, so they wait.
@@ -133,6 +134,28 @@ impl Caches {
         };
         let is_validated = unvalidated_since.is_none();
         Snapshot { state, header_revision, claims_version, inputs, is_validated, postponed_until }
+    }
+
+    /// Replaces a spec that references templates with its resolution. Returns the time since which the spec has been
+    /// waiting for its validation or its resolution, if it is.
+    fn apply_resolution(
+        &self,
+        object: Option<&HubRollout>,
+        state: &RolloutState,
+        inputs: &mut Inputs,
+    ) -> Option<Instant> {
+        let templates = &self.hub.read().templates;
+        let mut since = object.and_then(HubRollout::unvalidated_since);
+        if let Some(needed) = templates.inputs(&inputs.desired, Some(state), &inputs.gates) {
+            inputs.desired = templates.result(&needed).cloned().unwrap_or_else(|| {
+                since = Some(Instant::now());
+                DesiredState::Invalid {
+                    problems: [unvalidated_problem()].into(),
+                    generation: needed.rollout.generation,
+                }
+            });
+        }
+        since.map(|since| templates.pending_since.get(&state.header.uid).map_or(since, |pending| since.min(*pending)))
     }
 
     /// Returns the state of the rollouts that `object` depends on.

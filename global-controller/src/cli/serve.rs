@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_util::context::TokioContext;
 use tokio_util::sync::CancellationToken;
 
-use crate::cache::{hub, mirror};
+use crate::cache::{hub, mirror, resolution};
 use crate::cli::open_store;
 use crate::common::metrics::ListenerRejections;
 use crate::common::{event_queue, fault, logging};
@@ -204,6 +204,7 @@ pub async fn serve(
     tasks.spawn(until_stopped(hub_watch, stop.clone()));
     let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
     tasks.spawn(until_stopped(artifacts, stop.clone()));
+    tasks.spawn(until_stopped(resolution::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), stop.clone()));
     let (id, skewed) = (context.id.clone(), context.clock_skewed.clone());
     tasks.spawn(clock_skew::run(id, store.clone(), Arc::clone(metrics), skewed, peer_client.clone(), stop.clone()));

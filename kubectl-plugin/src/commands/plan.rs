@@ -26,7 +26,7 @@ const MAX_NAMES: usize = 5;
 const MAX_VALUE_CHARS: usize = 80;
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
-    let AppliedObjects { rollouts, members, mut errors } = match &arguments.name {
+    let AppliedObjects { rollouts, members, templates, mut errors } = match &arguments.name {
         Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
         None => files::dry_run_files(connection, &arguments.files).await?,
     };
@@ -40,7 +40,13 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             errors.push(format!("{name}: --diff requires the deploy verb on {scopes}"));
             continue;
         }
-        let request = PlanRequest { rollout, members: members.clone(), back_test_seconds, diff: arguments.diff };
+        let request = PlanRequest {
+            rollout,
+            members: members.clone(),
+            templates: templates.clone(),
+            back_test_seconds,
+            diff: arguments.diff,
+        };
         match controller::request_plan(&address.url, &request).await {
             Ok(plan) => plans.push(plan_on_leader(connection, arguments, &request, &plan).await.unwrap_or(plan)),
             Err(error) => errors.push(format!("{name}: {error:#}")),

@@ -45,6 +45,18 @@ spec:
   user: alice
   reason: Staging looks healthy
 ---
+apiVersion: rollout.example.com/v1alpha1
+kind: RolloutAnalysisTemplate
+metadata:
+  name: backlog
+spec:
+  args:
+  - name: queue
+  metrics:
+  - name: depth
+    query: max(queue_depth{cluster="{{cluster}}",queue="{{args.queue}}"})
+    condition: value < 1000
+---
 # Written by the agent in each member cluster. Do not create or edit it.
 apiVersion: rollout.example.com/v1alpha1
 kind: RolloutAssignment

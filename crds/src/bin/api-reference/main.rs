@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use crds::{ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAssignment};
+use crds::{ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAnalysisTemplate, RolloutAssignment};
 use serde_json::Value;
 
 /// One example per kind, in the order of [`crds::custom_resource_definitions`].
@@ -24,10 +24,13 @@ const CONSTRAINTS: [(&str, &str); 10] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     let examples: Vec<&str> = EXAMPLES.split("---\n").collect();
-    let [rollout, member, action, assignment] = examples[..] else { return Err("expected four examples".into()) };
+    let [rollout, member, action, template, assignment] = examples[..] else {
+        return Err("expected five examples".into());
+    };
     crds::yaml::from_str::<ClusterScopeRollout>(rollout)?;
     crds::yaml::from_str::<MemberCluster>(member)?;
     crds::yaml::from_str::<RolloutAction>(action)?;
+    crds::yaml::from_str::<RolloutAnalysisTemplate>(template)?;
     crds::yaml::from_str::<RolloutAssignment>(assignment)?;
 
     println!(

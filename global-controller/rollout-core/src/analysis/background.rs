@@ -32,7 +32,9 @@ impl<'a> ActiveGate<'a> {
             _ if !self.background => true,
             _ if !metric.schedule.background && !self.run.has_only_background_analysis() => false,
             Rule::Values { .. } | Rule::Check { .. } => !metric.rule.runs_once(),
-            Rule::SuccessRate { .. } => !self.has_comparison() || self.run.has_only_background_analysis(),
+            Rule::SuccessRate { .. } => {
+                !self.gate.metrics.iter().any(|other| other.compares(metric)) || self.run.has_only_background_analysis()
+            }
             Rule::Drop { .. } => false,
         }
     }
@@ -42,7 +44,8 @@ impl Run {
     /// Returns the gates that are measured in the background, each with the index of its stage.
     pub(crate) fn background_gates(&self) -> Vec<(usize, Cow<'_, Gate>)> {
         self.started_gates(|analysis| {
-            self.has_only_background_analysis() || analysis.is_some_and(|analysis| analysis.schedule.background)
+            self.has_only_background_analysis()
+                || analysis.is_some_and(|analysis| analysis.parts().any(|part| part.schedule.background))
         })
     }
 

@@ -6,7 +6,7 @@
 use crds::{Verdict, short_sha256};
 
 use super::control_group::{MAX_COMPARED, control_group_candidates};
-use super::missing_source;
+use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, RequestPurpose};
 use crate::model::placeholders::QueryScope;
 use crate::progress::reports::current_report;
@@ -66,7 +66,7 @@ impl<'a> Preflight<'a> {
     /// Returns the run's preflight, or `None` if it needs none.
     pub fn of(run: &'a Run, inputs: &'a Inputs) -> Option<Self> {
         let gate = run.gating.gate.as_ref().filter(|gate| run.measures_from(run.step, gate))?;
-        let has_source = !gate.metrics.is_empty() || gate.alerts.as_ref().is_some_and(|rule| rule.watchdog.is_some());
+        let has_source = !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
         (has_source && run.is_progressing() && !run.gating.skips_preflight).then_some(Self { run, gate, inputs })
     }
 
@@ -114,7 +114,7 @@ impl<'a> Preflight<'a> {
     /// usually has its result before its turn.
     pub(super) fn add_due(&self, state: &RolloutState, due: &mut DueMeasurements) {
         let Some(rollout) = self.inputs.desired.rollout().filter(|_| has_candidates(state)) else { return };
-        let is_allowed = !rollout.paused && missing_source(rollout, &self.inputs.gates).is_none();
+        let is_allowed = !rollout.paused && missing_source_in_run(self.run, rollout, &self.inputs.gates).is_none();
         let Some(campaign) = state.latest.as_ref().filter(|_| is_allowed) else { return };
         let (tally, now) = (Tally::of(campaign, &state.members, self.inputs), self.inputs.now);
         let concurrency = self.run.stage().concurrency_limit;
@@ -169,11 +169,12 @@ impl<'a> Preflight<'a> {
     }
 
     fn hash(&self, queries: &[Query]) -> String {
-        let watchdog = self.gate.alerts.as_ref().and_then(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)));
+        let watchdogs: Vec<_> =
+            self.gate.alerts.iter().filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?))).collect();
         let texts: Vec<_> = queries.iter().map(|query| (&query.text, &query.check)).collect();
         let sources: Vec<_> = self.gate.metrics.iter().map(|metric| &metric.source.name).collect();
         // Serializing plain data cannot fail.
-        short_sha256(&serde_json::to_string(&(sources, watchdog, texts)).unwrap_or_default())
+        short_sha256(&serde_json::to_string(&(sources, watchdogs, texts)).unwrap_or_default())
     }
 
     /// Returns the metrics and the queries for a member, or `None` if a placeholder has no value.
@@ -200,7 +201,7 @@ impl<'a> Preflight<'a> {
     pub fn request(&self, member: &str) -> Option<MeasurementRequest> {
         let (metrics, queries) = self.queries(member)?;
         let missing_watchdog =
-            self.gate.alerts.as_ref().and_then(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
+            self.gate.alerts.iter().find_map(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
         let purpose =
             RequestPurpose::Preflight(PreflightCheck { hash: self.hash(&queries), metrics, missing_watchdog });
         let request = MeasurementRequest::new(self.run, key(member), self.gate_id(), purpose, self.inputs.now);

@@ -85,8 +85,11 @@ impl AlertRule {
 /// An alert for a member counts if it started after that member was assigned the revision. An alert for the rollout
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
 pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, BTreeSet<String>)> {
-    let gates = run.started_gates(|analysis| analysis.is_some_and(|analysis| analysis.alerts.is_some()));
-    gates.iter().find_map(|(stage, gate)| stage_alert_failure(run, *stage, gate.alerts.as_ref()?, state, inputs))
+    let gates = run
+        .started_gates(|analysis| analysis.is_some_and(|analysis| analysis.parts().any(|part| part.alerts.is_some())));
+    gates.iter().find_map(|(stage, gate)| {
+        gate.alerts.iter().find_map(|rule| stage_alert_failure(run, *stage, rule, state, inputs))
+    })
 }
 
 fn stage_alert_failure(
@@ -127,7 +130,7 @@ impl ActiveGate<'_> {
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
     fn lost_alerts(&self, inputs: &Inputs) -> Option<String> {
-        let run = self.gate.alerts.as_ref().map(|_| self.run)?;
+        let run = self.gate.alerts.first().map(|_| self.run)?;
         let mut losses = inputs.alerts.iter().filter(|(key, _)| key.starts_with(LOST_ALERTS_PREFIX));
         losses.any(|(_, loss)| loss.starts_at >= run.started_at).then(|| {
             "alerts that started during this run were dropped at the controller's size or count limit, so a failure may \
@@ -138,16 +141,19 @@ impl ActiveGate<'_> {
 
     /// Returns a message if alerts were lost, or if the watchdog is overdue for any updated member.
     pub(crate) fn alert_gap(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-        let rule = self.gate.alerts.as_ref()?;
-        self.lost_alerts(inputs)
-            .or_else(|| rule.missing_watchdog(self.measurable_members(state, inputs).into_keys(), inputs))
+        let overdue =
+            |rule: &AlertRule| rule.missing_watchdog(self.measurable_members(state, inputs).into_keys(), inputs);
+        self.lost_alerts(inputs).or_else(|| self.gate.alerts.iter().find_map(overdue))
     }
 
     /// Returns the earliest time at which a watchdog becomes overdue unless it is received again.
     pub(crate) fn next_watchdog_expiry(&self, inputs: &Inputs) -> Option<Millis> {
-        let watchdog = self.gate.alerts.as_ref()?.watchdog.as_ref()?;
-        let watchdogs = inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname && alert.is_firing());
-        watchdogs.map(|alert| watchdog.expires_at(alert)).filter(|at| *at > inputs.now).min()
+        let expiries = self.gate.alerts.iter().flat_map(|rule| &rule.watchdog).flat_map(|watchdog| {
+            let watchdogs =
+                inputs.alerts.values().filter(|alert| alert.name() == watchdog.alertname && alert.is_firing());
+            watchdogs.map(|alert| watchdog.expires_at(alert))
+        });
+        expiries.filter(|at| *at > inputs.now).min()
     }
 }
 

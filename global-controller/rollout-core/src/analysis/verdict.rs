@@ -9,7 +9,7 @@ use super::received_alerts::alert_failure;
 use super::series::{Series, format_no_requests};
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
-use crate::{Comparison, Inputs, Millis, QueryEvidence, RolloutState, Rule, Run, Sample};
+use crate::{Comparison, Inputs, Millis, QueryEvidence, RolloutState, Run, Sample};
 
 /// The number of intervals after which a sample is too old to pass a gate.
 const STALE_INTERVALS: i64 = 3;
@@ -267,9 +267,9 @@ impl<'a> ControlGroup<'a> {
     }
 
     /// Returns the reason a failed series cannot, or cannot yet, be attributed to the revision. Returns `None` if it
-    /// can. Only success rates can be checked against the control group.
+    /// can. Only the compared success rate can be checked against the control group.
     fn attribution_doubt(&self, failed: &Series<'_>, is_expired: bool) -> Option<AttributionDoubt> {
-        if !matches!(failed.metric.rule, Rule::SuccessRate { .. }) {
+        if !self.series.metric.compares(failed.metric) {
             return None;
         }
         // Ignore an older sample, because the control group may have degraded since.

@@ -46,7 +46,7 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
         if let Some(gap) = active.alert_gap(state, inputs) {
             return Some(without_queries(Verdict::NoData, &gap));
         }
-        if active.gate.alerts.is_some() && !active.gate.metrics.iter().any(|metric| active.measures(metric)) {
+        if !active.gate.alerts.is_empty() && !active.gate.metrics.iter().any(|metric| active.measures(metric)) {
             return Some(without_queries(Verdict::Pass, "no matching alert is firing"));
         }
         let worst = active.series(state, inputs).into_iter().max_by_key(|series| severity(series.verdict()))?;

@@ -10,7 +10,7 @@ use crds::GateMode;
 
 use super::draft::Draft;
 use super::{actions, stages, timer};
-use crate::analysis::{GateEvaluation, missing_source};
+use crate::analysis::{GateEvaluation, missing_source_in_run};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
@@ -35,7 +35,8 @@ fn has_late_joiners(draft: &Draft<'_>, selection: &MemberSelection) -> bool {
 }
 
 fn may_proceed(draft: &Draft<'_>, rollout: &Rollout) -> bool {
-    let has_metric_source = missing_source(rollout, &draft.inputs.gates).is_none();
+    let has_metric_source =
+        draft.active_run().is_none_or(|run| missing_source_in_run(run, rollout, &draft.inputs.gates).is_none());
     let is_held = (rollout.paused || !has_metric_source) && !draft.state.run().is_some_and(Run::is_restoring);
     let is_blocked = draft.has_more || is_held || !draft.inputs.hub_fresh;
     let desired_revision = rollout.payload.as_ref().map(|payload| &payload.revision);

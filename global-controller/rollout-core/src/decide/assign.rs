@@ -58,6 +58,9 @@ fn next_ready_members(tally: &Tally, run: &Run, stage: usize, batch_size: usize)
 
 /// Returns the members that the preflight lets the run update now (rule 26).
 fn admit_by_preflight(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, ready_members: Vec<String>) -> Vec<String> {
+    if run.is_progressing() && !run.restoring && run.pipeline.resolution.problem.is_some() {
+        return Vec::new();
+    }
     let Some(preflight) = Preflight::of(run, draft.inputs) else { return ready_members };
     if preflight.find_unresolved_control(&draft.state).is_some() {
         return Vec::new();

@@ -2,6 +2,8 @@
 //!
 //! The functions here change the [`Draft`], the decision under construction.
 
+use std::sync::Arc;
+
 use super::draft::Draft;
 use super::timer;
 use crate::analysis::GateEvaluation;
@@ -54,6 +56,14 @@ pub(super) fn restart_gate(draft: &mut Draft<'_>, reason: &'static str, message:
         draft.emit_event(EventKind::Normal, reason, message);
         timer::start_timer(draft, is_last_step, pause_seconds, healthy_count);
     }
+}
+
+/// Makes the latest run pin the current templates when it is next synced with the spec (rule 70).
+pub(super) fn unpin_templates(draft: &mut Draft<'_>) {
+    let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
+    Arc::make_mut(&mut run.pipeline).resolution.pinned.clear();
+    let message = format!("Run {} now uses the current version of its analysis templates", run.number);
+    draft.emit_event(EventKind::Normal, "TemplatesUpdated", &message);
 }
 
 /// Returns whether the gate has failed.

@@ -59,6 +59,9 @@ pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selectio
     restore_payload(draft, rollout);
     let members =
         order_canaries_first(&draft.state, rollout, eligible_members(draft, selection, &claimed_members), inputs);
+    if draft.state.takes_newer_templates(inputs) {
+        gate::unpin_templates(draft);
+    }
     sync_pipeline(draft, CampaignKind::Latest, rollout);
     replan::sync_membership(draft, rollout, &members);
     sync_spec(draft, rollout);
@@ -122,10 +125,10 @@ fn sync_pipeline(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
     let inputs = draft.inputs;
     let Some((Campaign { run, .. }, records)) = draft.campaign_mut(kind) else { return };
     let is_pinned = run.gating.window_ends_at.is_some() && rollout.newest_revision() != Some(&run.revision);
-    if is_pinned || !run.evaluates_members() || run.pipeline == rollout.pipeline {
+    let pipeline = &rollout.pipeline_for(&run.pipeline);
+    if is_pinned || !run.evaluates_members() || run.pipeline == *pipeline {
         return;
     }
-    let pipeline = &rollout.pipeline;
     // The stage of each updated member, and the position of the stage that matches the member now.
     let updated: BTreeSet<(&str, usize)> = records
         .iter()

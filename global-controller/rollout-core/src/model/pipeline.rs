@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crds::{Approval, ClusterSelector, IntOrPercent, WaveOrder};
 use serde::{Deserialize, Serialize};
 
-use crate::Analysis;
+use crate::{Analysis, Resolution};
 
 /// The stages that a revision passes through, with their order of members and their analysis.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,19 @@ pub struct Pipeline {
     /// The analysis of the stages that have none of their own. `None` uses the configured defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
+    /// The templates that the analysis was resolved with.
+    #[serde(default, skip_serializing_if = "Resolution::is_empty")]
+    pub resolution: Resolution,
+}
+
+/// Returns the path of the analysis of the stage with this index, or that of `spec.analysis`.
+pub(crate) fn analysis_path(stage: Option<usize>) -> String {
+    stage.map_or_else(|| "spec.analysis".to_owned(), |index| format!("spec.rolloutStrategy.stages[{index}].analysis"))
+}
+
+/// Returns the path that stands for the spec of a template in the analysis at `path`.
+pub(crate) fn template_path(path: &str, name: &str) -> String {
+    format!("{path}.templates[{name}]")
 }
 
 /// One stage, with its defaults resolved.
@@ -68,17 +81,35 @@ impl Pipeline {
         self.stage(stage).and_then(|stage| stage.analysis.as_ref()).or(self.analysis.as_ref())
     }
 
-    /// Returns every analysis in the spec, each with the path of its field.
+    /// Returns every analysis in the spec and each of its templates, with the path of its field.
     pub fn analyses(&self) -> impl Iterator<Item = (String, &Analysis)> {
-        let of_stages = self.stages.iter().enumerate().filter_map(|(index, stage)| {
-            stage.analysis.as_ref().map(|own| (format!("spec.rolloutStrategy.stages[{index}].analysis"), own))
-        });
-        self.analysis.iter().map(|analysis| ("spec.analysis".to_owned(), analysis)).chain(of_stages)
+        let of_stages =
+            self.stages.iter().enumerate().filter_map(|(index, stage)| Some((Some(index), stage.analysis.as_ref()?)));
+        self.analysis.iter().map(|analysis| (None, analysis)).chain(of_stages).flat_map(|(stage, analysis)| {
+            let path = analysis_path(stage);
+            let own = std::iter::once((path.clone(), analysis));
+            own.chain(analysis.templates().map(move |(name, part)| (template_path(&path, name), part)))
+        })
+    }
+
+    /// Returns a copy that has the analysis of `previous` in place of each unresolved one, and keeps its pinned templates.
+    pub(crate) fn with_analysis_of(&self, previous: &Self) -> Self {
+        let mut pipeline = self.clone();
+        let of_stages =
+            pipeline.stages.iter_mut().map(|stage| (&mut stage.analysis, previous.analysis_of(&stage.name)));
+        for (analysis, previous) in of_stages.chain([(&mut pipeline.analysis, previous.analysis.as_ref())]) {
+            if previous.is_some() && analysis.as_ref().is_some_and(|analysis| analysis.templates.is_some()) {
+                *analysis = previous.cloned();
+            }
+        }
+        pipeline.resolution.pinned.clone_from(&previous.resolution.pinned);
+        pipeline
     }
 
     /// Returns whether the analysis of any stage queries a configured Prometheus source.
     pub(crate) fn needs_source(&self) -> bool {
-        self.stages.iter().any(|stage| self.analysis_of(&stage.name).is_none_or(Analysis::needs_source))
+        let needs_source = |analysis: &Analysis| analysis.parts().any(Analysis::needs_source);
+        self.stages.iter().any(|stage| self.analysis_of(&stage.name).is_none_or(needs_source))
     }
 
     /// Returns the longest pause or soak of any stage, in seconds.

@@ -75,7 +75,7 @@ impl Run {
     /// Returns whether the payloads allow a check (rule 67). A run can follow the analysis of a spec that has another
     /// payload, and the author of that spec was authorized only for the namespaces of that payload.
     fn all_payloads(&self, inputs: &Inputs, allows: impl Fn(&Payload) -> bool) -> bool {
-        let followed = inputs.desired.rollout().filter(|rollout| rollout.pipeline == self.pipeline);
+        let followed = inputs.desired.rollout().filter(|rollout| rollout.pipeline_for(&self.pipeline) == self.pipeline);
         allows(&self.payload)
             && followed.is_none_or(|rollout| rollout.payload.as_ref().is_some_and(|payload| allows(&payload.content)))
     }
@@ -98,7 +98,9 @@ impl Run {
             // Nothing delays the return of a changed member to the accepted revision.
             RunPhase::Succeeded if record.is_some_and(|record| record.updated != UpdateStatus::No) => return None,
             // The gate of a finished run no longer follows the spec, but correcting the spec must end the hold.
-            RunPhase::Succeeded => Cow::Owned(self.build_gate(&inputs.desired.rollout()?.pipeline, index)?),
+            RunPhase::Succeeded => {
+                Cow::Owned(self.build_gate(&inputs.desired.rollout()?.pipeline_for(&self.pipeline), index)?)
+            }
             _ if self.is_progressing() && !self.gating.skips_preflight => self.gate_of(index)?,
             _ => return None,
         };

@@ -8,7 +8,7 @@ use crds::{
 use serde::{Deserialize, Serialize};
 
 use crate::model::hooks::HookSummary;
-use crate::{Millis, Pipeline};
+use crate::{Millis, Pipeline, TemplateReferences};
 
 /// A validated rollout spec. Created only by [`crate::validate`], or deserialized from a record of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,8 +31,14 @@ pub struct Rollout {
     pub targets: Vec<String>,
     /// Selects additional members by label.
     pub selector: Option<ClusterSelector>,
-    /// The stages and their analysis.
+    /// The stages and their analysis, with the current templates. A run that has started follows `pipeline_for`.
     pub pipeline: Arc<Pipeline>,
+    /// The same with the templates that the latest run has pinned, if they are not the current ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned_pipeline: Option<Arc<Pipeline>>,
+    /// The templates that [`crate::resolve_templates`] has yet to resolve, if any.
+    #[serde(skip)]
+    pub references: Option<Arc<TemplateReferences>>,
     /// What happens when the payload changes during a run.
     pub on_new_revision: OnNewRevision,
     /// The revision of the spec while it is queued. `payload` and `pipeline` are then those of the current run (see
@@ -155,6 +161,23 @@ impl FailureRules {
 }
 
 impl Rollout {
+    /// Returns the spec's pipeline for a run that has followed `followed` so far, with the templates that the run has
+    /// pinned. If they cannot be resolved, the run keeps measuring what it did (rule 70).
+    pub(crate) fn pipeline_for(&self, followed: &Pipeline) -> Arc<Pipeline> {
+        let is_current = self.pipeline.resolution.respects(&followed.resolution.pinned);
+        let pipeline = self.pinned_pipeline.as_ref().filter(|_| !is_current).unwrap_or(&self.pipeline);
+        match pipeline.resolution.problem {
+            Some(_) => Arc::new(pipeline.with_analysis_of(followed)),
+            None => Arc::clone(pipeline),
+        }
+    }
+
+    /// Returns whether the current templates are usable, and differ from those that `followed` has pinned.
+    pub(crate) fn has_newer_templates(&self, followed: &Pipeline) -> bool {
+        let current = &self.pipeline.resolution;
+        current.problem.is_none() && !current.respects(&followed.resolution.pinned)
+    }
+
     /// Returns the revision of the spec, whether or not it is queued.
     pub(crate) fn newest_revision(&self) -> Option<&Revision> {
         self.queued.as_ref().or(self.payload.as_ref().map(|payload| &payload.revision))

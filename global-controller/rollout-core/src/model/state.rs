@@ -248,6 +248,13 @@ impl RolloutState {
         names.iter().filter_map(move |name| Some((name, self.members.get(name)?.in_run(number)?)))
     }
 
+    /// Returns whether the latest run is on hold before its first change, and its templates have been edited (rule 70).
+    pub(crate) fn takes_newer_templates(&self, inputs: &Inputs) -> bool {
+        let held = self.run().filter(|run| self.header.held_for.is_some() && run.is_progressing() && !run.has_assigned);
+        let rollout = inputs.desired.rollout().filter(|_| inputs.hub_fresh);
+        held.zip(rollout).is_some_and(|(run, rollout)| rollout.has_newer_templates(&run.pipeline))
+    }
+
     /// Returns whether received alerts can affect decisions.
     pub fn watches_alerts(&self) -> bool {
         let has_alert_gate = |run: &Run| run.pipeline.analyses().any(|(_, analysis)| analysis.alerts.is_some());

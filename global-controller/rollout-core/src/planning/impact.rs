@@ -108,11 +108,16 @@ fn run_reads(run: &Run, key: &str) -> bool {
         || rates.any(|rate| rate.good.reads_label(key) || rate.total.reads_label(key))
 }
 
-fn pipeline_reads(Pipeline { stages, order, analysis }: &Pipeline, key: &str) -> bool {
+fn pipeline_reads(Pipeline { stages, order, analysis, resolution: _ }: &Pipeline, key: &str) -> bool {
     let mut order_keys = order.iter().flat_map(|order| order.priority_label.iter().chain(&order.spread_by));
     order_keys.any(|order_key| order_key == key)
         || stages.iter().flat_map(|stage| &stage.selector).any(|selector| selector_reads(selector, key))
-        || stages.iter().flat_map(|stage| &stage.analysis).chain(analysis).any(|analysis| analysis_reads(analysis, key))
+        || stages
+            .iter()
+            .flat_map(|stage| &stage.analysis)
+            .chain(analysis)
+            .flat_map(Analysis::parts)
+            .any(|analysis| analysis_reads(analysis, key))
 }
 
 fn analysis_reads(analysis: &Analysis, key: &str) -> bool {

@@ -25,6 +25,7 @@ impl RolloutState {
                 payload: Some(Payload { revision: run.revision.clone(), content }),
                 queued: Some(queued.revision.clone()),
                 pipeline: Arc::clone(&run.pipeline),
+                pinned_pipeline: None,
                 failures: FailureRules { mode, scope, rollback_concurrency, ..run.strategy.failure_rules },
                 ..Rollout::clone(rollout)
             };
@@ -42,9 +43,10 @@ impl RolloutState {
             .filter(|run| run.revision != *revision && !run.is_finished() && !run.is_rolled_back() && !run.restoring)?;
         let is_expedited = self.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision)
             && dependency_wait(self, rollout, inputs).is_none();
-        // A run from a store backup may be outdated, and one that was adopted without its spec cannot continue.
+        // A run from a store backup may be outdated, and one that was adopted without its spec or templates cannot continue.
         let is_usable = inputs.recovery.as_ref().is_none_or(|recovery| recovery.epoch == self.header.epoch)
             && !run.pipeline.stages.is_empty()
+            && run.pipeline.resolution.problem.is_none()
             && run.has_complete_payload();
         // The corrected stages usually arrive together with a new payload.
         let cannot_start = !run.has_assigned && run.empty_stage().is_some();

@@ -54,7 +54,7 @@ impl GateBacktest {
         let has_metrics = |gate: &&mut Gate| !gate.metrics.is_empty();
         let gate = run.gating.gate.as_mut().filter(has_metrics)?;
         // Past alerts are not stored.
-        let has_alerts = gate.alerts.take().is_some();
+        let has_alerts = !std::mem::take(&mut gate.alerts).is_empty();
 
         let wave_end = end.min(max_members);
         let control = members.iter().skip(end).take(MAX_CONTROL_MEMBERS);

@@ -35,6 +35,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
             let parts = ["Spec is valid".to_owned()]
                 .into_iter()
                 .chain(view.state().starvation_warning())
+                .chain(rollout.pipeline.resolution.warnings.iter().map(|text| format::capitalize(text)))
                 .chain(hooks)
                 .chain(unmeasured)
                 .chain(mutable_tag_warning(rollout));

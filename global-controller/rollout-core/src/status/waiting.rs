@@ -13,6 +13,7 @@ use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 use crate::{
     DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Problem, ProblemScope, Run, ShortList,
+    TemplateProblem,
 };
 
 pub(crate) use select::catch_up_hold;
@@ -446,6 +447,11 @@ impl WaitingOn {
             Self::SourceMissing { source: MissingSource::Unknown { .. } } => "SourceMissing",
             Self::SourceMissing { source: MissingSource::NotForNamespace { .. } } => "SourceNotAllowed",
             Self::SourceMissing { source: MissingSource::NotAllowed { .. } } => "AddressNotAllowed",
+            Self::SourceMissing { source: MissingSource::Template(problem) } => match problem {
+                TemplateProblem::Missing { .. } => "TemplateMissing",
+                TemplateProblem::ArgumentMissing { .. } => "ArgumentMissing",
+                TemplateProblem::Invalid(_) => "TemplateInvalid",
+            },
             Self::Preflight { finding: Finding::Pending, .. }
             | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",
             Self::Gate { verdict: Some(Verdict::Fail), .. } => "GateFailed",

@@ -1,6 +1,6 @@
 //! Validates an analysis: query templates, conditions and the measurement schedule.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::str::FromStr;
 
@@ -54,9 +54,9 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
     check_measured_from(path, analysis, problems);
     let has_only_comparison = max_drop.is_some() && metrics.is_empty();
     let message = "requires metrics when compare is set, because successRate is then measured only during pauses";
-    problems.require(!(analysis.background && has_only_comparison), &format!("{path}.background"), "true", message);
+    problems.require(!(schedule.background && has_only_comparison), &format!("{path}.background"), "true", message);
     let alerts = alerts.as_ref().map(|alerts| check_alerts(path, alerts, problems));
-    let from = analysis.from;
+    let from = analysis.from.unwrap_or_default();
     Analysis {
         source,
         address,
@@ -67,6 +67,7 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
         metrics: parsed,
         alerts,
         schedule,
+        templates: (!analysis.templates.is_empty()).then(BTreeMap::new),
     }
 }
 
@@ -104,7 +105,7 @@ fn check_prometheus(
 
 /// Rejects settings that are not supported when each member queries its own Prometheus.
 fn check_measured_from(path: &str, analysis: &crds::Analysis, problems: &mut Problems) {
-    if analysis.from.is_hub() {
+    if analysis.from.unwrap_or_default().is_hub() {
         return;
     }
     let source = analysis.prometheus.as_ref().map_or("", |prometheus| source_or_address(prometheus));
@@ -112,8 +113,8 @@ fn check_measured_from(path: &str, analysis: &crds::Analysis, problems: &mut Pro
     problems.require(analysis.prometheus.is_none(), &format!("{path}.prometheus"), source, message);
     let message = "must not be set with from: Member, because a comparison needs one Prometheus for both groups";
     problems.require(analysis.compare.is_none(), &format!("{path}.compare"), "NotYetUpdated", message);
-    let has_own_queries =
-        analysis.success_rate.as_ref().map_or(!analysis.metrics.is_empty(), |rate| rate.good.is_some());
+    let has_metrics = !analysis.metrics.is_empty() || !analysis.templates.is_empty();
+    let has_own_queries = analysis.success_rate.as_ref().map_or(has_metrics, |rate| rate.good.is_some());
     let message = "requires successRate.good and successRate.total, or only metrics, because the default queries may use a label that the cluster's own Prometheus lacks";
     problems.require(has_own_queries, &format!("{path}.from"), "Member", message);
 }
@@ -222,21 +223,28 @@ fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> 
 }
 
 fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> AnalysisSchedule {
+    let defaults = AnalysisSchedule::default();
+    let interval = analysis.interval.map_or(defaults.interval_seconds.into(), |seconds| seconds.0);
     let mut check_number =
         |name: &str, value, min, max| problems.check_number(&format!("{path}.{name}"), value, min, max);
     AnalysisSchedule {
-        interval_seconds: check_number("interval", analysis.interval.0, 5, 3600),
+        interval_seconds: check_number("interval", interval, 5, 3600),
         initial_delay_seconds: check_number(
             "initialDelay",
             analysis.initial_delay.unwrap_or_default().0,
             0,
             crds::MAX_DURATION_SECONDS,
         ),
-        failure_limit: check_number("failureLimit", analysis.failure_limit, 0, 1000),
-        min_samples: check_number("minSamples", analysis.min_samples, 1, 1000),
-        on_no_data: analysis.on_no_data,
-        max_pause_seconds: check_number("maxPause", analysis.max_pause.0, 0, crds::MAX_DURATION_SECONDS),
-        background: analysis.background,
+        failure_limit: check_number("failureLimit", analysis.failure_limit.unwrap_or_default(), 0, 1000),
+        min_samples: check_number("minSamples", analysis.min_samples.unwrap_or(defaults.min_samples.into()), 1, 1000),
+        on_no_data: analysis.on_no_data.unwrap_or_default(),
+        max_pause_seconds: check_number(
+            "maxPause",
+            analysis.max_pause.unwrap_or_default().0,
+            0,
+            crds::MAX_DURATION_SECONDS,
+        ),
+        background: analysis.background.unwrap_or_default(),
     }
 }
 

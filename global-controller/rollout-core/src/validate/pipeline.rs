@@ -6,7 +6,7 @@ use crds::{ClusterScopeRolloutSpec, IMPLICIT_STAGE};
 
 use super::analysis::{check_analysis, check_ranges};
 use super::{Problems, check_budget, check_concurrency, check_targets};
-use crate::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, Weight};
+use crate::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, TemplateReferences, Weight};
 
 /// The maximum number of stages in the spec.
 const MAX_STAGES: usize = 16;
@@ -14,12 +14,18 @@ const MAX_STAGES: usize = 16;
 const MAX_STEPS: usize = 32;
 
 /// Parses the stages and adds any errors to `problems`. The result must not be used if there are errors.
-pub(super) fn check_pipeline(spec: &ClusterScopeRolloutSpec, problems: &mut Problems) -> Pipeline {
+pub(super) fn check_pipeline(
+    spec: &ClusterScopeRolloutSpec,
+    problems: &mut Problems,
+) -> (Pipeline, TemplateReferences) {
     let (strategy, field) = (&spec.rollout_strategy, STAGES_LIMIT.field);
     let has_one_form = strategy.canary.is_some() == strategy.stages.is_empty();
     problems.require(has_one_form, "spec.rolloutStrategy", "", "must set exactly one of canary and stages");
     problems.check_count(field, strategy.stages.len(), 0..=MAX_STAGES, "must have at most 16 stages");
-    let fits = problems.check_size(STAGES_LIMIT, JsonSize::of_value(&strategy.stages));
+    let shared_args = spec.analysis.iter().flat_map(|analysis| analysis.args.clone()).collect();
+    let mut references = TemplateReferences { shared_args, ..TemplateReferences::default() };
+    let analysis = spec.analysis.as_ref().and_then(|analysis| references.collect(None, analysis, None, problems));
+    let substituted = substitute_stages(spec, &mut references, problems).unwrap_or_default();
     let implicit = Stage {
         name: IMPLICIT_STAGE.to_owned(),
         targets: BTreeMap::new(),
@@ -32,7 +38,7 @@ pub(super) fn check_pipeline(spec: &ClusterScopeRolloutSpec, problems: &mut Prob
         analysis: None,
     };
     let (mut stages, mut names) = (Vec::new(), BTreeSet::from([IMPLICIT_STAGE]));
-    for (index, stage) in strategy.stages.iter().enumerate().filter(|_| fits) {
+    for (index, stage) in substituted.iter().enumerate() {
         let field = format!("{field}[{index}]");
         problems.require(
             names.insert(&stage.name),
@@ -46,13 +52,29 @@ pub(super) fn check_pipeline(spec: &ClusterScopeRolloutSpec, problems: &mut Prob
         Some(canary) => check_canary(canary, implicit, problems),
         None => implicit,
     });
-    let analysis = spec.analysis.as_ref().map(|analysis| check_analysis("spec.analysis", analysis, problems));
+    let analysis = analysis.map(|analysis| check_analysis("spec.analysis", &analysis, problems));
     if let Some(analysis) = &analysis {
         for stage in stages.iter().filter(|stage| stage.analysis.is_none()) {
             check_ranges("spec.analysis", analysis, stage, problems);
         }
     }
-    Pipeline { stages, order: strategy.order.clone(), analysis }
+    (Pipeline { stages, order: strategy.order.clone(), analysis, resolution: references.unresolved() }, references)
+}
+
+/// Returns the stages with the arguments of their analysis substituted, or `None` as soon as they are too large.
+fn substitute_stages(
+    spec: &ClusterScopeRolloutSpec,
+    references: &mut TemplateReferences,
+    problems: &mut Problems,
+) -> Option<Vec<crds::Stage>> {
+    let written = &spec.rollout_strategy.stages;
+    let mut stages = problems.check_size(STAGES_LIMIT, JsonSize::of_value(written)).then(|| written.clone())?;
+    for (index, stage) in written.iter().enumerate() {
+        let Some(analysis) = &stage.analysis else { continue };
+        stages.get_mut(index)?.analysis = references.collect(Some(index), analysis, spec.analysis.as_ref(), problems);
+        problems.check_size(STAGES_LIMIT, JsonSize::of_value(&stages)).then_some(())?;
+    }
+    Some(stages)
 }
 
 fn check_canary(canary: &crds::Canary, defaults: Stage, problems: &mut Problems) -> Stage {

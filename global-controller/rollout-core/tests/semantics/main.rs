@@ -67,6 +67,7 @@ mod rollback_completion;
 mod stages;
 mod status;
 mod steps;
+mod templates;
 mod time;
 mod validation;
 mod variables;

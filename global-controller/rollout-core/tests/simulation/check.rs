@@ -135,7 +135,7 @@ impl Simulation {
         };
         let counts = |key: &SampleKey| key.member.as_ref().is_none_or(is_measured);
         let Some(gate_spec) = &before.gating.gate else { return };
-        if let Some(rule) = &gate_spec.alerts {
+        for rule in &gate_spec.alerts {
             self.check_received_alerts(before, rule, is_measured);
         }
         if gate_spec.metrics.is_empty() {

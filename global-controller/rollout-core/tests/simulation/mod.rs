@@ -84,6 +84,8 @@ pub struct Simulation {
     pub more: bool,
     /// The notifications of the committed decisions.
     pub notifications: Vec<rollout_core::RolloutNotification>,
+    /// The analysis templates on the hub.
+    pub templates: rollout_core::AnalysisTemplates,
     validated: Result<Arc<Rollout>, Vec<Problem>>,
     generation: i64,
     replays: replay::ReplayChecker,
@@ -121,6 +123,7 @@ impl Simulation {
             wake_at: None,
             more: false,
             notifications: Vec::new(),
+            templates: BTreeMap::new(),
             validated,
             generation: 0,
             replays: replay::ReplayChecker::default(),
@@ -254,6 +257,11 @@ impl Simulation {
         let generation = self.spec.generation;
         match &self.validated {
             _ if self.deleted => DesiredState::Deleted { generation },
+            Ok(rollout) if rollout.references.is_some() => {
+                let pinned = self.state.run().map(|run| run.pipeline.resolution.pinned.clone()).unwrap_or_default();
+                let resolved = rollout_core::resolve_templates(rollout, &self.templates, &pinned, &|_, _| Vec::new());
+                DesiredState::Present { rollout: Arc::new(resolved) }
+            }
             Ok(rollout) => DesiredState::Present { rollout: Arc::clone(rollout) },
             Err(problems) => DesiredState::Invalid { problems: problems.clone().into(), generation },
         }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crds::{ClusterScopeRollout, MemberCluster, MemberClusterSpec, RolloutAction};
+use crds::{ClusterScopeRollout, MemberCluster, MemberClusterSpec, RolloutAction, RolloutAnalysisTemplate};
 use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
-use rollout_core::Problem;
+use rollout_core::{AnalysisTemplate, Problem};
 use tokio::time::Instant;
 
 use super::raw_object::{RawObject, parse_object};
@@ -212,6 +212,51 @@ impl CachedKind for RolloutAction {
     fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {
         &mut cache.actions_contact
     }
+}
+
+impl CachedKind for AnalysisTemplate {
+    type Kind = RolloutAnalysisTemplate;
+
+    fn get_cached(cache: &HubCache, name: &str) -> Option<Arc<Self>> {
+        cache.templates.current.get(name).cloned()
+    }
+
+    /// Checks only the size. The spec is parsed when a rollout that references it is resolved.
+    fn read(item: &RawObject) -> Result<Self, Problem> {
+        let template = read_template(item);
+        template.spec.as_ref().map_err(Problem::clone)?;
+        Ok(template)
+    }
+
+    /// Returns the template with its problem, which the rollouts that reference it report.
+    fn fallback(item: &RawObject, _: Problem, _: &HubCache) -> Option<Self> {
+        Some(read_template(item))
+    }
+
+    fn replace(cache: &mut HubCache, objects: Vec<Self>) {
+        cache.templates.current = objects.into_iter().map(|object| (object.name.clone(), Arc::new(object))).collect();
+    }
+
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
+        let notifications = cache.templates.notify_users(&object.name);
+        cache.templates.current.insert(object.name.clone(), Arc::new(object));
+        notifications
+    }
+
+    fn remove(cache: &mut HubCache, deleted: &ObjectMeta) -> Vec<Notification> {
+        let (name, _) = name_and_uid(deleted);
+        cache.templates.current.remove(&name);
+        cache.templates.notify_users(&name)
+    }
+
+    fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {
+        &mut cache.templates_contact
+    }
+}
+
+fn read_template(item: &RawObject) -> AnalysisTemplate {
+    let (name, _) = name_and_uid(&item.metadata);
+    AnalysisTemplate::new(name, item.metadata.generation.unwrap_or_default(), item.spec())
 }
 
 /// Returns the cached object if it has the same UID. A different UID means that the cached one was deleted and the

@@ -13,12 +13,14 @@ use crds::{
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
-    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Rollout, SpecHash, Target, validate_with_artifact,
+    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Rollout, SpecHash, Target, resolve_templates,
+    validate_with_artifact,
 };
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
 
 use super::raw_object::{Finalizers, RawObject, check_spec_size, parse_object};
+use super::templates::ResolutionInputs;
 use crate::common::promql;
 
 /// A rollout on the hub.
@@ -184,6 +186,19 @@ impl HubRollout {
         self.with_content(desired(&self.metadata, || Err(vec![problem])), content)
     }
 
+    /// Returns a copy whose templates are resolved. This parses their queries, so it must not run on the async runtime.
+    pub fn resolved(&self, ResolutionInputs { rollout, gates, current, pinned }: &ResolutionInputs) -> Self {
+        let check_syntax = |field: &str, analysis: &Analysis| {
+            let mut problems = analysis_problems(field, analysis);
+            if gates.is_promql(analysis) {
+                problems.extend(promql::validate_queries(field, analysis));
+            }
+            problems
+        };
+        let desired = desired(&self.metadata, || Ok(resolve_templates(rollout, current, pinned, &check_syntax)));
+        self.with_content(desired, self.spec.content.clone())
+    }
+
     fn with_content(&self, desired: DesiredState, content: SpecContent) -> Self {
         self.with_spec(&Arc::new(CachedSpec {
             desired,
@@ -333,9 +348,7 @@ impl CachedSpec {
 
     /// Returns a spec that waits for validation, unless the rollout is being deleted.
     fn unvalidated(item: &RawObject, since: Instant) -> Self {
-        let (field, message) = ("spec".to_owned(), "is waiting to be validated".to_owned());
-        let problem = Problem { field, value: String::new(), message, scope: ProblemScope::Field };
-        let spec = Self::rejected(&item.metadata, item.spec(), problem);
+        let spec = Self::rejected(&item.metadata, item.spec(), unvalidated_problem());
         let content = if spec.desired.is_deleted() {
             SpecContent::Dropped
         } else {
@@ -419,6 +432,12 @@ fn validate_rollout(object: &ClusterScopeRollout, bundle: Option<&ManifestBundle
         scope: ProblemScope::Field,
     }));
     if problems.is_empty() { Ok(rollout) } else { Err(problems) }
+}
+
+/// Returns the problem that makes a spec count as invalid until it is validated and resolved.
+pub(crate) fn unvalidated_problem() -> Problem {
+    let (field, message) = ("spec".to_owned(), "is waiting to be validated".to_owned());
+    Problem { field, value: String::new(), message, scope: ProblemScope::Field }
 }
 
 fn validation_panic_problem() -> Problem {

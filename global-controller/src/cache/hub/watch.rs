@@ -18,6 +18,7 @@ use futures::StreamExt as _;
 use kube::api::{ListParams, Request, WatchEvent, WatchParams};
 use kube::{Client, Resource as _};
 use prometheus_client::metrics::counter::Counter;
+use rollout_core::AnalysisTemplate;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout};
 
@@ -75,13 +76,14 @@ impl HubWatcher<'_> {
         loop {
             relist.mark_unchanged();
             let failure = match self.list_all(page_size).await {
-                Ok([rollouts, members, actions]) => {
+                Ok([rollouts, members, actions, templates]) => {
                     page_size = PAGE_SIZE;
                     backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
                     let error = tokio::select! {
                         error = self.watch::<HubRollout>(rollouts) => error,
                         error = self.watch::<MemberCluster>(members) => error,
                         error = self.watch::<RolloutAction>(actions) => error,
+                        error = self.watch::<AnalysisTemplate>(templates) => error,
                         // The sender lives as long as the hub cache.
                         _ = relist.changed() => continue,
                     };
@@ -98,23 +100,25 @@ impl HubWatcher<'_> {
         }
     }
 
-    /// Lists all kinds and returns the resource versions to watch from, as `[rollouts, members, actions]`.
-    async fn list_all(&self, rollouts_per_page: u32) -> Result<[String; 3]> {
+    /// Lists all kinds and returns the resource versions to watch from, as `[rollouts, members, actions, templates]`.
+    async fn list_all(&self, rollouts_per_page: u32) -> Result<[String; 4]> {
         // Use the request time, because later changes may be missing from the list.
         let requested_at = Instant::now();
-        let (rollouts, members, actions) = tokio::try_join!(
+        let (rollouts, members, actions, templates) = tokio::try_join!(
             self.list::<HubRollout>(rollouts_per_page),
             self.list::<MemberCluster>(PAGE_SIZE),
-            self.list::<RolloutAction>(PAGE_SIZE)
+            self.list::<RolloutAction>(PAGE_SIZE),
+            self.list::<AnalysisTemplate>(rollouts_per_page)
         )?;
-        let versions = [rollouts.version, members.version, actions.version];
+        let versions = [rollouts.version, members.version, actions.version, templates.version];
         self.hub.update(|cache| {
             CachedKind::replace(cache, rollouts.objects);
             CachedKind::replace(cache, members.objects);
             CachedKind::replace(cache, actions.objects);
+            CachedKind::replace(cache, templates.objects);
             cache.large_objects = [rollouts.sizes, members.sizes, actions.sizes].into_iter().flatten().collect();
             let contact = ContactTimes { last_listed: Some(requested_at), last_seen: Some(Instant::now()) };
-            (cache.rollouts_contact, cache.members_contact, cache.actions_contact) = (contact, contact, contact);
+            cache.set_contact_times(contact);
             vec![Notification::Everything]
         });
         Ok(versions)

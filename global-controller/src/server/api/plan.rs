@@ -17,12 +17,15 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use axum::{Extension, Json};
-use crds::{BackTest, FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, Scopes};
+use crds::{
+    BackTest, FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, RolloutAnalysisTemplate,
+    Scopes,
+};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    ContentVersion, DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget, Samples, Transition,
-    gate_backtests, preview, transitions,
+    AnalysisTemplate, ContentVersion, DesiredState, FieldLimit, GateBacktest, JsonSize, PlanPreflight, QueryTarget,
+    Samples, Transition, gate_backtests, preview, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -317,7 +320,7 @@ fn preview_rollout(
     request: PlanRequest,
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
-    let PlanRequest { rollout: object, members: extra_members, back_test_seconds, diff } = request;
+    let PlanRequest { rollout: object, members: extra_members, templates, back_test_seconds, diff } = request;
     if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
@@ -325,7 +328,7 @@ fn preview_rollout(
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any(), caches.facts_of(member))));
     let uid = object.metadata.uid.clone().unwrap_or_default();
-    let object = HubRollout::validate(object, bundle);
+    let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
         DesiredState::Present { rollout } => rollout,
         DesiredState::Invalid { problems, .. } => {
@@ -343,6 +346,19 @@ fn preview_rollout(
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
     let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
     Ok(Preview { response, preflight, transitions, gates: gates.unwrap_or_default() })
+}
+
+/// Resolves a rollout as for a new run, as if the `applied` templates were on the hub.
+fn resolve_with(caches: &Caches, object: HubRollout, applied: &[RolloutAnalysisTemplate]) -> HubRollout {
+    let gates = &caches.settings.get().gates;
+    let inputs = caches.hub.read().templates.inputs(object.desired_with(gates), None, gates);
+    let Some(mut inputs) = inputs else { return object };
+    inputs.current.extend(applied.iter().map(|template| {
+        let (name, generation) = (template.name_any(), template.metadata.generation.unwrap_or_default());
+        let json = serde_json::json!(template.spec).to_string();
+        (name.clone(), Arc::new(AnalysisTemplate::new(name, generation, &json)))
+    }));
+    object.resolved(&inputs)
 }
 
 async fn run_back_test(

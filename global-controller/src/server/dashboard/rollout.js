@@ -138,10 +138,12 @@ function payloadLines(data) {
   return lines;
 }
 
-function releaseLines({ queuedRevision, expeditedBy, rollback }) {
+function releaseLines({ queuedRevision, expeditedBy, rollback, analysisTemplates }) {
+  const pinned = ({ name, generation, outdated }) => `${name} (generation ${generation}${outdated ? ", outdated" : ""})`;
   const lines = [
     queuedRevision && `Revision ${shortRevision(queuedRevision)} is queued`,
     expeditedBy && `Expedited by ${expeditedBy}`,
+    analysisTemplates && `Analysis templates: ${analysisTemplates.map(pinned).join(", ")}`,
     rollback?.windowEndsAt && `Rollback window of revision ${shortRevision(rollback.revision)} ends at ${withLocalTimes(rollback.windowEndsAt)}`,
   ];
   return lines.filter(Boolean).map((line) => element("p", "", line));

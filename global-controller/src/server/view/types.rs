@@ -59,6 +59,8 @@ pub(super) struct RolloutView {
     pub accepted_revision: Option<Revision>,
     pub queued_revision: Option<Revision>,
     pub expedited_by: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub analysis_templates: Vec<crds::PinnedTemplate>,
     pub rollback: Option<RollbackStatus>,
     pub waiting_on: Option<WaitingOnStatus>,
     pub gate: Option<GateStatus>,
@@ -117,6 +119,7 @@ impl RolloutView {
             accepted_revision: status.accepted_revision,
             queued_revision: status.queued_revision,
             expedited_by: status.expedited_by,
+            analysis_templates: status.analysis_templates,
             rollback: status.rollback,
             waiting_on: status.waiting_on,
             gate: status.gate,

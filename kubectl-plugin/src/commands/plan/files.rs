@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use crds::{ClusterScopeRollout, Manifest, MemberCluster};
+use crds::{ClusterScopeRollout, Manifest, MemberCluster, RolloutAnalysisTemplate};
 use serde_json::Value;
 
 use crate::arguments::{Connection, Files};
@@ -28,6 +28,7 @@ const PERMISSION_HINT: &str = "planning a file uses a server-side dry run, which
 pub(crate) struct AppliedObjects {
     pub rollouts: Vec<ClusterScopeRollout>,
     pub members: Vec<MemberCluster>,
+    pub templates: Vec<RolloutAnalysisTemplate>,
     /// Errors for objects that could not be read or were rejected. As with `kubectl apply`, the other objects are still
     /// processed.
     pub errors: Vec<String>,
@@ -50,6 +51,9 @@ pub(crate) async fn dry_run_files(connection: &Connection, files: &Files) -> Res
         match object.object().kind.as_str() {
             "ClusterScopeRollout" => applied.rollouts.push(serde_json::from_value(result).with_context(parse_error)?),
             "MemberCluster" => applied.members.push(serde_json::from_value(result).with_context(parse_error)?),
+            "RolloutAnalysisTemplate" => {
+                applied.templates.push(serde_json::from_value(result).with_context(parse_error)?);
+            }
             _ => {}
         }
     }

@@ -36,7 +36,14 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         return retry_catch_up(draft, action);
     }
     check_revision(action, &payload.revision, if rollout.queued.is_some() { "the run" } else { "spec.workload" })?;
-    if hold_to_release(draft, action)?.is_some() && run.is_progressing() && run.revision == payload.revision {
+    let is_held = hold_to_release(draft, action)?.is_some();
+    let updates_templates = run.revision == payload.revision
+        && (run.is_progressing() || run.phase == RunPhase::Succeeded)
+        && rollout.has_newer_templates(&run.pipeline);
+    if updates_templates {
+        gate::unpin_templates(draft);
+    }
+    if is_held && run.is_progressing() && run.revision == payload.revision {
         return Ok(restart_from_first_step(draft, action, &run));
     }
     if run.revision == payload.revision
@@ -50,10 +57,16 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         lift_quarantine(draft, payload)
     } else {
         check_started(&run, payload)?;
-        match run.phase {
-            RunPhase::Succeeded => describe_retry_after_success(draft, CampaignKind::Latest)?,
-            _ if run.is_progressing() => describe_retry_in_run(draft, &run)?,
+        let effect = match run.phase {
+            RunPhase::Succeeded => describe_retry_after_success(draft, CampaignKind::Latest),
+            _ if run.is_progressing() => describe_retry_in_run(draft, &run),
             _ => return Err(Rejection(format!("Run {} has not finished. Retry after it finishes.", run.number))),
+        };
+        if updates_templates {
+            let effects = ["The run takes the current analysis templates.".to_owned()].into_iter().chain(effect);
+            effects.collect::<Vec<_>>().join(" ")
+        } else {
+            effect?
         }
     };
     draft.state.header.hold = None;

@@ -9,7 +9,7 @@ use crds::{Payload, ReportOutcome, Revision, Verdict};
 
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
-use crate::{Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind};
+use crate::{Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind, TemplateProblem};
 
 /// Fragments of API server errors that indicate an immutable field.
 const IMMUTABLE_FIELD_ERRORS: [&str; 4] =
@@ -388,6 +388,7 @@ fn format_missing_source(source: &MissingSource) -> String {
     };
     let ((title, field, list), name, configured) = match source {
         MissingSource::Unknown { kind, name, configured } => (names_of(*kind), name, configured),
+        MissingSource::Template(problem) => return format_template_problem(problem),
         MissingSource::NotAllowed { address, allowed } => return format_address_not_allowed(address, allowed),
         MissingSource::NotForNamespace { kind, name, namespace, allowed } => {
             let (title, field, _) = names_of(*kind);
@@ -411,6 +412,26 @@ fn format_missing_source(source: &MissingSource) -> String {
             "{title} source \"{name}\" ({field}) not found: the configured sources are {}. Use one of them, or add it to {list} in the controller configuration.",
             format::list(configured)
         ),
+    }
+}
+
+fn format_template_problem(problem: &TemplateProblem) -> String {
+    match problem {
+        TemplateProblem::Missing { template, field } => {
+            format!("RolloutAnalysisTemplate {template} not found. Create it, or correct {field}.templates.")
+        }
+        TemplateProblem::ArgumentMissing { template, field, names, undeclared } => {
+            let hint = if undeclared.is_empty() {
+                String::new()
+            } else {
+                format!(", and does not declare {}", format::list(undeclared))
+            };
+            let names = format::list(names);
+            format!("RolloutAnalysisTemplate {template} requires a value for {names}{hint}. Set it in {field}.args.")
+        }
+        TemplateProblem::Invalid(problem) => {
+            format!("Invalid analysis template: {problem}. Correct the template or the rollout.")
+        }
     }
 }
 

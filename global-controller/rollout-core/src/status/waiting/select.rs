@@ -11,7 +11,7 @@ use crds::{GateMode, RollbackMode, Verdict};
 use super::{PayloadDescription, WaitingOn};
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::window::{manual_rollback_reason, window_failure};
-use crate::analysis::{Finding, GateEvaluation, Preflight, missing_source};
+use crate::analysis::{Finding, GateEvaluation, Preflight, missing_source, missing_source_in_run};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::stability::Instability;
@@ -108,7 +108,7 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
     if let Some(stage) = run.empty_stage() {
         return Some(WaitingOn::StageEmpty { stage: stage.name.clone() });
     }
-    if let Some(source) = missing_source(rollout, &inputs.gates).filter(|_| !run.restoring) {
+    if let Some(source) = missing_source_in_run(run, rollout, &inputs.gates).filter(|_| !run.restoring) {
         return Some(WaitingOn::SourceMissing { source });
     }
     let waiting_reason = blocking_member_problem(view, CampaignKind::Latest, run)

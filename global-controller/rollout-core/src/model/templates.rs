@@ -1,0 +1,111 @@
+//! Analysis templates, and the versions of them that a run has pinned (rule 70).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crds::short_sha256;
+use serde::{Deserialize, Serialize};
+
+use crate::{FieldLimit, JsonSize, Problem};
+
+/// The limit on the spec of a template. It equals that on the metrics of an inline analysis.
+const TEMPLATE_LIMIT: FieldLimit<'static> =
+    FieldLimit { field: "spec", size: JsonSize::kibibytes(48, 2048), fix: "move scripts into images" };
+
+/// Analysis templates by name.
+pub type AnalysisTemplates = BTreeMap<String, Arc<AnalysisTemplate>>;
+
+/// One version of a `RolloutAnalysisTemplate`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnalysisTemplate {
+    /// The template's `metadata.name`.
+    pub name: String,
+    /// The template's `metadata.generation`.
+    pub generation: i64,
+    /// The hash of the spec, which identifies the version.
+    pub hash: String,
+    /// The spec as JSON, or the problem if it is too large to parse.
+    pub spec: Result<String, Problem>,
+}
+
+impl AnalysisTemplate {
+    /// Creates a template from the JSON of its spec, without parsing it.
+    pub fn new(name: String, generation: i64, json: &str) -> Self {
+        let spec = TEMPLATE_LIMIT.check(JsonSize::of(json)).map_or_else(|| Ok(json.to_owned()), Err);
+        Self { name, generation, hash: short_sha256(json), spec }
+    }
+}
+
+/// The outcome of resolving the templates of a pipeline.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resolution {
+    /// The hash of the version that was used for each referenced template. Empty for a missing template.
+    pub hashes: BTreeMap<String, String>,
+    /// The templates that a run with this pipeline keeps using. Templates that cannot be resolved are never pinned.
+    pub pinned: AnalysisTemplates,
+    /// Why the templates cannot be resolved. No run starts or advances with such a pipeline.
+    pub problem: Option<TemplateProblem>,
+    /// Descriptions of arguments and settings that have no effect.
+    pub warnings: Vec<String>,
+}
+
+impl Resolution {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns whether the resolution used the pinned version of each template that has one.
+    pub(crate) fn respects(&self, pinned: &AnalysisTemplates) -> bool {
+        pinned.iter().all(|(name, template)| self.hashes.get(name).is_none_or(|hash| *hash == template.hash))
+    }
+}
+
+/// Why the templates of a rollout cannot be resolved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum TemplateProblem {
+    /// A template does not exist.
+    Missing {
+        /// The name of the template.
+        template: String,
+        /// The path of the analysis that references it.
+        field: String,
+    },
+    /// Arguments have neither a value nor a default.
+    ArgumentMissing {
+        /// The name of the template.
+        template: String,
+        /// The path of the analysis that references it.
+        field: String,
+        /// The names of the arguments.
+        names: Vec<String>,
+        /// The arguments that the rollout sets and the template does not declare, which may be misspelled.
+        undeclared: Vec<String>,
+    },
+    /// A template is invalid, at least with this rollout's arguments, stages or payload.
+    Invalid(Problem),
+}
+
+/// What is needed of a spec to resolve its templates.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TemplateReferences {
+    /// The analyses that reference templates, without their metrics. The key is the index of the stage, or `None` for
+    /// `spec.analysis`.
+    pub(crate) analyses: BTreeMap<Option<usize>, crds::Analysis>,
+    /// The arguments in `spec.analysis`, which apply to all stages.
+    pub(crate) shared_args: Vec<crds::AnalysisArgument>,
+    /// The arguments that nothing has used so far, each with the key of the analysis that sets it.
+    pub(crate) unused_args: BTreeSet<(Option<usize>, String)>,
+}
+
+impl TemplateReferences {
+    /// Returns the names of the referenced templates, possibly with duplicates.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.analyses.values().flat_map(|analysis| &analysis.templates).map(|reference| &reference.template_name)
+    }
+
+    /// Returns those of the `templates` that are referenced.
+    pub fn select(&self, templates: &AnalysisTemplates) -> AnalysisTemplates {
+        self.names().filter_map(|name| Some((name.clone(), Arc::clone(templates.get(name)?)))).collect()
+    }
+}

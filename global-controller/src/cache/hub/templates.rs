@@ -1,0 +1,64 @@
+//! The hub's analysis templates, and the rollouts that were resolved with them (ADR 73).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rollout_core::{AnalysisTemplates, DesiredState, GateSettings, Rollout, RolloutState};
+use tokio::time::Instant;
+
+use crate::cache::bus::Notification;
+
+/// The templates, and the rollouts that reference any.
+#[derive(Debug, Default)]
+pub(crate) struct TemplateIndex {
+    pub current: AnalysisTemplates,
+    /// The latest resolution of each rollout, by UID.
+    pub resolved: BTreeMap<String, (ResolutionInputs, DesiredState)>,
+    /// The time since which a rollout has had no current resolution, by UID. An edit to the spec does not reset it.
+    pub pending_since: BTreeMap<String, Instant>,
+}
+
+/// Everything that the resolution of a rollout depends on.
+#[derive(Debug)]
+pub(crate) struct ResolutionInputs {
+    pub rollout: Arc<Rollout>,
+    pub gates: Arc<GateSettings>,
+    /// The referenced templates that exist.
+    pub current: AnalysisTemplates,
+    /// The referenced templates of which the latest run has pinned another version.
+    pub pinned: AnalysisTemplates,
+}
+
+impl TemplateIndex {
+    /// Returns the inputs of a resolution, or `None` unless the spec is valid and references templates.
+    pub fn inputs(
+        &self,
+        desired: &DesiredState,
+        state: Option<&RolloutState>,
+        gates: &Arc<GateSettings>,
+    ) -> Option<ResolutionInputs> {
+        let rollout = desired.rollout()?;
+        let references = rollout.references.as_ref()?;
+        let (current, run) = (references.select(&self.current), state.and_then(RolloutState::run));
+        let mut pinned = run.map(|run| references.select(&run.pipeline.resolution.pinned)).unwrap_or_default();
+        pinned.retain(|name, template| current.get(name).is_none_or(|current| current.hash != template.hash));
+        Some(ResolutionInputs { rollout: Arc::clone(rollout), gates: Arc::clone(gates), current, pinned })
+    }
+
+    /// Returns the result for these inputs, if it is known.
+    pub fn result(&self, inputs: &ResolutionInputs) -> Option<&DesiredState> {
+        let (used, desired) = self.resolved.get(&inputs.rollout.uid)?;
+        let is_current = Arc::ptr_eq(&used.rollout, &inputs.rollout)
+            && (&used.gates, &used.current, &used.pinned) == (&inputs.gates, &inputs.current, &inputs.pinned);
+        is_current.then_some(desired)
+    }
+
+    /// Returns a notification for each rollout that references a template. A rollout whose resolution is in progress is
+    /// examined again when that ends.
+    pub(super) fn notify_users(&self, template: &str) -> Vec<Notification> {
+        let users = self.resolved.iter().filter(|(_, (inputs, _))| {
+            inputs.rollout.references.iter().any(|references| references.names().any(|name| name == template))
+        });
+        users.map(|(uid, _)| Notification::Rollout { uid: uid.clone() }).collect()
+    }
+}
