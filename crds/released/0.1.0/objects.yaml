@@ -5584,3 +5584,40 @@ spec:
   connection:
     endpoint: https://127.0.0.1:16340
     type: Agent
+---
+apiVersion: rollout.example.com/v1alpha1
+kind: RolloutAnalysisTemplate
+metadata:
+  name: http
+spec:
+  args:
+  - {name: service}
+  - {name: minimum, value: "99.5%"}
+  failureLimit: 1
+  successRate:
+    minimum: "{{args.minimum}}"
+    good: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{args.service}}",code!~"5.."}[{{window}}])) or vector(0)
+    total: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{args.service}}"}[{{window}}]))
+---
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata:
+  name: with-template
+spec:
+  clusterSelector:
+    matchLabels: {env: prod}
+  workload:
+    kind: Deployment
+    namespace: shop
+    name: checkout
+    images: {app: "registry.example.com/checkout:v2"}
+  rolloutStrategy:
+    canary:
+      steps:
+      - {setWeight: 10, pause: 5m}
+  analysis:
+    templates:
+    - templateName: http
+    args:
+    - {name: service, value: checkout}
+    interval: 1m

@@ -65,7 +65,8 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 14] = [
     ("agentless.yaml", Check::Agentless),
 ];
 
-const WITH_PROMETHEUS: [(&str, Check); 8] = [
+const WITH_PROMETHEUS: [(&str, Check); 9] = [
+    ("analysis-template.yaml", Check::Image),
     ("baseline.yaml", Check::Image),
     ("canary.yaml", Check::Image),
     ("control-group.yaml", Check::Image),
@@ -228,10 +229,14 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
     }
 }
 
-/// Adapts the rollouts in a file. If there are two, the first is the dependency of the second.
+/// Adapts the rollouts in a file. If there are two, the first is the dependency of the second. Other objects are unchanged.
 fn adapt_rollouts(file: &str, name: &str, image: &str, pause_seconds: u32) -> String {
-    let documents = file.rsplit("---\n").zip([name, DEPENDENCY]);
-    let adapted: Vec<_> = documents.map(|(text, name)| adapt_rollout(text, name, image, pause_seconds)).collect();
+    let (rollouts, others): (Vec<_>, Vec<_>) =
+        file.rsplit("---\n").partition(|text| text.contains("kind: ClusterScopeRollout"));
+    let others = others.iter().map(|text| crds::yaml::from_str::<Value>(text).unwrap().to_string());
+    let rollouts =
+        rollouts.iter().zip([name, DEPENDENCY]).map(|(text, name)| adapt_rollout(text, name, image, pause_seconds));
+    let adapted: Vec<_> = others.chain(rollouts).collect();
     // kubectl reads a stream of JSON objects.
     adapted.join("\n")
 }

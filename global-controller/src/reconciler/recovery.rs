@@ -104,9 +104,11 @@ async fn wait_for_uploads(caches: &Caches) {
 /// Returns true if a rollout with a run to adopt is waiting for validation.
 fn has_unvalidated_runs(caches: &Caches) -> bool {
     let hub = caches.hub.read();
-hub.rollouts().any(|(_, object)| {
-let is_unresolved = object.metadata.uid.as_ref().is_some_and(|uid| hub.templates.pending_since.contains_key(uid));
-(is_unresolved || object.unvalidated_since().is_some()) && object.status.as_ref().is_some_and(|status| status.run > 0)
+    hub.rollouts().any(|(_, object)| {
+        let is_unresolved =
+            object.metadata.uid.as_ref().is_some_and(|uid| hub.templates.pending_since.contains_key(uid));
+        (is_unresolved || object.unvalidated_since().is_some())
+            && object.status.as_ref().is_some_and(|status| status.run > 0)
     })
 }
 

@@ -72,7 +72,7 @@ fn milestone(caches: &Caches, uid: &str) -> Option<u64> {
     let (hub, mirror, mut hasher) = (caches.hub.read(), caches.mirror.read(), DefaultHasher::new());
     let object = hub.rollout_by_uid(uid).filter(|object| object.has_finalizer())?;
     (object.metadata.generation, object.unvalidated_since()).hash(&mut hasher);
-hub.templates.resolved.get(uid).map(|(_, desired)| desired.generation()).hash(&mut hasher);
+    hub.templates.resolved.get(uid).map(|(_, desired)| desired.generation()).hash(&mut hasher);
     if let Some(state) = mirror.rollout(uid).map(|stored| &stored.state) {
         let header = Some(&state.header).filter(|header| !header.finalizer_released)?;
         (header.epoch, header.hold.is_some(), &header.held_for, header.quarantine.len()).hash(&mut hasher);

@@ -9,7 +9,9 @@ use crds::{Payload, ReportOutcome, Revision, Verdict};
 
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
-use crate::{Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind, TemplateProblem};
+use crate::{
+    Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind, TemplateProblem,
+};
 
 /// Fragments of API server errors that indicate an immutable field.
 const IMMUTABLE_FIELD_ERRORS: [&str; 4] =
