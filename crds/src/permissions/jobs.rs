@@ -11,9 +11,8 @@ use crate::common::names::{is_dns_label, is_dns_part};
 pub const JOB_NAME_PREFIX: &str = "rollout-analysis-";
 
 /// The fields of a pod's spec that grant nothing, whatever their value. Fields that Kubernetes adds are refused.
-const POD_FIELDS: [&str; 17] = [
+const POD_FIELDS: [&str; 16] = [
     "activeDeadlineSeconds",
-    "affinity",
     "dnsConfig",
     "dnsPolicy",
     "enableServiceLinks",
@@ -205,6 +204,8 @@ fn required_grant(path: &[&str], value: &Value) -> Option<JobGrant> {
         // The kubelet sends a probe or a hook to `host` from the node's network.
         ["spec", "containers" | "initContainers", .., name] => !["host", "hostPort"].contains(name),
         ["spec", "volumes", source, ..] => ["name", "configMap", "downwardAPI", "emptyDir", "secret"].contains(source),
+        // Pod anti-affinity can keep the pods of other namespaces from being scheduled.
+        ["spec", "affinity", kind, ..] => *kind == "nodeAffinity",
         ["spec", "schedulerName"] => value == "default-scheduler",
         ["spec", name, ..] => POD_FIELDS.contains(name),
         ["metadata", "annotations", key] => POD_ANNOTATIONS.contains(key),

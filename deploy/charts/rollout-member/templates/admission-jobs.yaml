@@ -71,6 +71,7 @@ spec:
     message: the Job uses a Secret that is not in analysis.jobs.secrets in the rollout-member chart
   - expression: >-
       variables.isUnrestricted || (variables.pod.schedulerName == 'default-scheduler'
+      && variables.pod.?affinity.orValue({}).all(key, key == 'nodeAffinity')
       && variables.pod.all(key, key in ['activeDeadlineSeconds', 'affinity', 'automountServiceAccountToken', 'containers',
       'dnsConfig', 'dnsPolicy', 'enableServiceLinks', 'hostAliases', 'hostUsers', 'hostname', 'imagePullSecrets', 'initContainers',
       'nodeSelector', 'os', 'resources', 'restartPolicy', 'schedulerName', 'securityContext', 'serviceAccount', 'serviceAccountName',

@@ -5,6 +5,7 @@
     hostNetwork: false
     serviceAccountName: default
     imagePullSecrets: [{name: registry}]
+    affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {}}]}}
     nodeSelector: {kubernetes.io/os: linux}
     securityContext: {runAsNonRoot: true, fsGroup: 1, seccompProfile: {type: RuntimeDefault}}
     volumes: [{name: scripts, configMap: {name: k6}}, {name: tmp, emptyDir: {}}]
@@ -31,6 +32,7 @@
 - {needs: *all, pod: {nodeName: node-1}}
 - {needs: *all, pod: {schedulerName: other}}
 - {needs: *all, pod: {tolerations: [{operator: Exists}]}}
+- {needs: *all, pod: {affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: a}]}}}}
 - {needs: *all, pod: {priorityClassName: system-node-critical}}
 - {needs: *all, pod: {volumes: [{name: a, hostPath: {path: /}}]}}
 - {needs: *all, pod: {volumes: [{name: a, persistentVolumeClaim: {claimName: data}}]}}
