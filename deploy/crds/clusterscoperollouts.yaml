@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+43b17c3f
+    rollout.example.com/release: 0.1.0+6255cce3
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -124,13 +124,42 @@ spec:
                     required:
                     - match
                     type: object
+                  args:
+                    description: |-
+                      The values of `{{args.NAME}}` in the templates and metrics. The args of spec.analysis apply to all stages, and a
+                      stage can override them by name. An analysis that has only args supplies these values and otherwise counts as
+                      unset. At most 32.
+                    items:
+                      description: An argument of an analysis.
+                      properties:
+                        name:
+                          description: The name in `{{args.NAME}}`. 1 to 63 letters, digits, hyphens and underscores.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[A-Za-z0-9_-]+$
+                          type: string
+                        value:
+                          description: |-
+                            The value, which can contain placeholders such as `{{workload}}`. A value that would change the syntax of a
+                            template's query, condition or URL holds the run (reason TemplateInvalid). At most 1024 characters.
+                          maxLength: 1024
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   background:
-                    default: false
                     description: |-
                       Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
                       run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
                       starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
                       pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
+                    nullable: true
                     type: boolean
                   compare:
                     description: |-
@@ -161,7 +190,6 @@ spec:
                     - with
                     type: object
                   failureLimit:
-                    default: 0
                     description: |-
                       The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
                       metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
@@ -169,18 +197,14 @@ spec:
                     format: int64
                     maximum: 1000.0
                     minimum: 0.0
+                    nullable: true
                     type: integer
                   from:
-                    default: Hub
-                    description: |-
-                      The component that queries Prometheus. Hub: the controller. Member: the agent of each updated cluster queries
-                      its local Prometheus (the agent's --prometheus-url); use this when the hub cannot reach a Prometheus that has
-                      the clusters' metrics. With Member, every query is measured per cluster, prometheus and compare must be unset,
-                      and successRate requires good and total, because the default queries may select the cluster by a label that its
-                      local Prometheus does not have. Defaults to Hub.
+                    description: The component that queries Prometheus.
                     enum:
                     - Hub
                     - Member
+                    nullable: true
                     type: string
                   initialDelay:
                     description: |-
@@ -196,7 +220,6 @@ spec:
                     - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                       rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                   interval:
-                    default: 30
                     description: |-
                       The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
                       always taken at the end of the pause. 5s to 1h. Defaults to 30s.
@@ -209,7 +232,6 @@ spec:
                     - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
                       rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
                   maxPause:
-                    default: 0
                     description: |-
                       How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
                       the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
@@ -448,23 +470,20 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                   minSamples:
-                    default: 1
                     description: |-
                       The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
                       effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
                     format: int64
                     maximum: 1000.0
                     minimum: 1.0
+                    nullable: true
                     type: integer
                   onNoData:
-                    default: Hold
-                    description: |-
-                      What to do when a pause ends and the latest measurement has no data, meaning no series or fewer requests than
-                      minRequests. Hold: the run waits and keeps measuring. Rollback: every updated cluster is rolled back. Query
-                      errors and timeouts always put the run on hold. Defaults to Hold.
+                    description: What to do when a pause ends without data.
                     enum:
                     - Hold
                     - Rollback
+                    nullable: true
                     type: string
                   prometheus:
                     description: The Prometheus to query. Defaults to the first source in the controller's configuration.
@@ -507,7 +526,7 @@ spec:
                     type: string
                   successRate:
                     description: |-
-                      The required request success rate. If neither successRate nor metrics is set, the controller's default gate
+                      The required request success rate. If the analysis measures nothing else, the controller's default gate
                       applies (gates.successRate, at least 99.5% unless configured otherwise).
                     nullable: true
                     properties:
@@ -560,6 +579,30 @@ spec:
                       message: good and total must be set together; omit both to use the controller's default queries
                       reason: FieldValueInvalid
                       rule: has(self.good) == has(self.total)
+                  templates:
+                    description: |-
+                      The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
+                      TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData, maxPause and background
+                      override the values in the templates. from, prometheus and queryLanguage apply to the templates that set neither
+                      from nor prometheus. A run pins its templates when it starts, and does not start while one is missing (reason
+                      TemplateMissing). At most 8.
+                    items:
+                      description: A reference to a RolloutAnalysisTemplate.
+                      properties:
+                        templateName:
+                          description: The name of the RolloutAnalysisTemplate.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - templateName
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - templateName
+                    x-kubernetes-list-type: map
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .prometheus
@@ -573,7 +616,7 @@ spec:
                 - fieldPath: .from
                   message: when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have
                   reason: FieldValueInvalid
-                  rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.metrics) && size(self.metrics) > 0))'
+                  rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.templates) || has(self.metrics) && size(self.metrics) > 0))'
                 - fieldPath: .background
                   message: background requires metrics when compare is set, because successRate is then measured only during pauses
                   reason: FieldValueInvalid
@@ -1266,8 +1309,8 @@ spec:
                       properties:
                         analysis:
                           description: |-
-                            The analysis for the clusters of this stage, which replaces spec.analysis. Requires a soak or a step with a
-                            pause. Defaults to spec.analysis.
+                            The analysis for the clusters of this stage, which replaces spec.analysis except for its args. Requires a soak
+                            or a step with a pause. Defaults to spec.analysis.
                           nullable: true
                           properties:
                             alerts:
@@ -1319,13 +1362,42 @@ spec:
                               required:
                               - match
                               type: object
+                            args:
+                              description: |-
+                                The values of `{{args.NAME}}` in the templates and metrics. The args of spec.analysis apply to all stages, and a
+                                stage can override them by name. An analysis that has only args supplies these values and otherwise counts as
+                                unset. At most 32.
+                              items:
+                                description: An argument of an analysis.
+                                properties:
+                                  name:
+                                    description: The name in `{{args.NAME}}`. 1 to 63 letters, digits, hyphens and underscores.
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
+                                    type: string
+                                  value:
+                                    description: |-
+                                      The value, which can contain placeholders such as `{{workload}}`. A value that would change the syntax of a
+                                      template's query, condition or URL holds the run (reason TemplateInvalid). At most 1024 characters.
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 32
+                              type: array
+                              x-kubernetes-list-map-keys:
+                              - name
+                              x-kubernetes-list-type: map
                             background:
-                              default: false
                               description: |-
                                 Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
                                 run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
                                 starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
                                 pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
+                              nullable: true
                               type: boolean
                             compare:
                               description: |-
@@ -1356,7 +1428,6 @@ spec:
                               - with
                               type: object
                             failureLimit:
-                              default: 0
                               description: |-
                                 The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
                                 metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
@@ -1364,18 +1435,14 @@ spec:
                               format: int64
                               maximum: 1000.0
                               minimum: 0.0
+                              nullable: true
                               type: integer
                             from:
-                              default: Hub
-                              description: |-
-                                The component that queries Prometheus. Hub: the controller. Member: the agent of each updated cluster queries
-                                its local Prometheus (the agent's --prometheus-url); use this when the hub cannot reach a Prometheus that has
-                                the clusters' metrics. With Member, every query is measured per cluster, prometheus and compare must be unset,
-                                and successRate requires good and total, because the default queries may select the cluster by a label that its
-                                local Prometheus does not have. Defaults to Hub.
+                              description: The component that queries Prometheus.
                               enum:
                               - Hub
                               - Member
+                              nullable: true
                               type: string
                             initialDelay:
                               description: |-
@@ -1391,7 +1458,6 @@ spec:
                               - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
                                 rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                             interval:
-                              default: 30
                               description: |-
                                 The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
                                 always taken at the end of the pause. 5s to 1h. Defaults to 30s.
@@ -1404,7 +1470,6 @@ spec:
                               - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
                                 rule: type(self) in [int] || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
                             maxPause:
-                              default: 0
                               description: |-
                                 How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
                                 the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
@@ -1643,23 +1708,20 @@ spec:
                               - name
                               x-kubernetes-list-type: map
                             minSamples:
-                              default: 1
                               description: |-
                                 The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
                                 effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
                               format: int64
                               maximum: 1000.0
                               minimum: 1.0
+                              nullable: true
                               type: integer
                             onNoData:
-                              default: Hold
-                              description: |-
-                                What to do when a pause ends and the latest measurement has no data, meaning no series or fewer requests than
-                                minRequests. Hold: the run waits and keeps measuring. Rollback: every updated cluster is rolled back. Query
-                                errors and timeouts always put the run on hold. Defaults to Hold.
+                              description: What to do when a pause ends without data.
                               enum:
                               - Hold
                               - Rollback
+                              nullable: true
                               type: string
                             prometheus:
                               description: The Prometheus to query. Defaults to the first source in the controller's configuration.
@@ -1702,7 +1764,7 @@ spec:
                               type: string
                             successRate:
                               description: |-
-                                The required request success rate. If neither successRate nor metrics is set, the controller's default gate
+                                The required request success rate. If the analysis measures nothing else, the controller's default gate
                                 applies (gates.successRate, at least 99.5% unless configured otherwise).
                               nullable: true
                               properties:
@@ -1755,6 +1817,30 @@ spec:
                                 message: good and total must be set together; omit both to use the controller's default queries
                                 reason: FieldValueInvalid
                                 rule: has(self.good) == has(self.total)
+                            templates:
+                              description: |-
+                                The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
+                                TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData, maxPause and background
+                                override the values in the templates. from, prometheus and queryLanguage apply to the templates that set neither
+                                from nor prometheus. A run pins its templates when it starts, and does not start while one is missing (reason
+                                TemplateMissing). At most 8.
+                              items:
+                                description: A reference to a RolloutAnalysisTemplate.
+                                properties:
+                                  templateName:
+                                    description: The name of the RolloutAnalysisTemplate.
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                                    type: string
+                                required:
+                                - templateName
+                                type: object
+                              maxItems: 8
+                              type: array
+                              x-kubernetes-list-map-keys:
+                              - templateName
+                              x-kubernetes-list-type: map
                           type: object
                           x-kubernetes-validations:
                           - fieldPath: .prometheus
@@ -1768,7 +1854,7 @@ spec:
                           - fieldPath: .from
                             message: when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have
                             reason: FieldValueInvalid
-                            rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.metrics) && size(self.metrics) > 0))'
+                            rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.templates) || has(self.metrics) && size(self.metrics) > 0))'
                           - fieldPath: .background
                             message: background requires metrics when compare is set, because successRate is then measured only during pauses
                             reason: FieldValueInvalid
@@ -2219,6 +2305,29 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              analysisTemplates:
+                description: The RolloutAnalysisTemplates that the run has pinned, by name.
+                items:
+                  description: The version of a RolloutAnalysisTemplate that a run uses.
+                  properties:
+                    generation:
+                      description: The metadata.generation of the pinned version.
+                      format: int64
+                      type: integer
+                    name:
+                      description: The name of the template.
+                      maxLength: 63
+                      type: string
+                    outdated:
+                      description: Whether the template has been edited or deleted since it was pinned.
+                      type: boolean
+                  required:
+                  - generation
+                  - name
+                  type: object
+                maxItems: 136
+                type: array
+                x-kubernetes-list-type: atomic
               approval:
                 description: Whether a step needs manual approval.
                 enum:

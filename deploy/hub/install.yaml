@@ -121,6 +121,9 @@ data:
     prometheus:
       sources:
         []
+    web:
+      sources:
+        []
     alerts:
       alertmanagers:
         []
@@ -191,11 +194,20 @@ rules:
   verbs:
   - patch
 - apiGroups:
+  - rollout.example.com
+  resources:
+  - rolloutanalysistemplates
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
   - apiextensions.k8s.io
   resourceNames:
   - clusterscoperollouts.rollout.example.com
   - memberclusters.rollout.example.com
   - rolloutactions.rollout.example.com
+  - rolloutanalysistemplates.rollout.example.com
   resources:
   - customresourcedefinitions
   verbs:

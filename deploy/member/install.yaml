@@ -314,6 +314,7 @@ spec:
         - --controller-namespace=rollout-system
         - --manifests={"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false}
         - --analysis-jobs={"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]}
+        - --analysis-web=false
         env:
         - name: MALLOC_ARENA_MAX
           value: '1'
@@ -512,8 +513,42 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  labels:
+    app.kubernetes.io/name: cluster-agent
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: cluster-agent-web-rollout-system
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: request.userInfo.username == 'system:serviceaccount:rollout-system:cluster-agent'
+    name: requested-by-agent
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ''
+      apiVersions:
+      - '*'
+      operations:
+      - CONNECT
+      resources:
+      - services/proxy
+      scope: '*'
+  validations:
+  - expression: '!(request.namespace in [''rollout-members'', ''rollout-enrollment'', variables.controllerNamespace, request.userInfo.username.split('':'')[2]]) && (request.namespace != ''kube-system'' || variables.listsKubeSystem)'
+    messageExpression: '''the agent may not call Services in namespace '' + request.namespace'
+    reason: Forbidden
+  variables:
+  - expression: '''rollout-system'''
+    name: controllerNamespace
+  - expression: 'false'
+    name: listsKubeSystem
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
   annotations:
-    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]}},"manifests":{"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false},"workloads":{"namespaces":[]}}'
+    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false},"workloads":{"namespaces":[]}}'
   labels:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout
@@ -776,6 +811,19 @@ metadata:
   name: cluster-agent-jobs-rollout-system
 spec:
   policyName: cluster-agent-jobs-rollout-system
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: cluster-agent
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: cluster-agent-web-rollout-system
+spec:
+  policyName: cluster-agent-web-rollout-system
   validationActions:
   - Deny
 ---

@@ -92,6 +92,8 @@ remoteAgents:
       secrets: []
       serviceAccounts: []
       unrestrictedNamespaces: []
+    web:
+      enabled: false
   deleteStuckPods: true
   extraArgs: []
   imagePullSecrets: []
@@ -135,3 +137,6 @@ traces:
   endpoint: ''
 uninstall:
   hook: Auto
+web:
+  filesSecretName: ''
+  sources: []

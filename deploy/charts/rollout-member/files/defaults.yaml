@@ -8,6 +8,8 @@ analysis:
     secrets: []
     serviceAccounts: []
     unrestrictedNamespaces: []
+  web:
+    enabled: false
 commonLabels: {}
 dnsConfig: {}
 extraArgs: []

@@ -1,0 +1,565 @@
+# Code generated from crds/src by `make fix`. DO NOT EDIT.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    rollout.example.com/release: 0.1.0+6f68777c
+  name: rolloutanalysistemplates.rollout.example.com
+spec:
+  group: rollout.example.com
+  names:
+    categories:
+    - rollouts
+    kind: RolloutAnalysisTemplate
+    plural: rolloutanalysistemplates
+    shortNames:
+    - roat
+    singular: rolloutanalysistemplate
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - description: Generation that a new run pins
+      jsonPath: .metadata.generation
+      name: Generation
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A RolloutAnalysisTemplate is an analysis that rollouts and stages reference in analysis.templates. A run pins its templates when it starts, so editing or deleting a template does not affect a run in progress.
+        properties:
+          spec:
+            description: The analysis, with the same fields as spec.analysis of a rollout. Every string except an enumerated value can contain `{{args.NAME}}`. At most 48 KiB as JSON.
+            properties:
+              alerts:
+                description: Alerts that fail the gate while they are firing. By default, alerts are ignored.
+                nullable: true
+                properties:
+                  clusterLabel:
+                    default: cluster
+                    description: The alert label that holds the cluster name. 1 to 128 letters, digits and underscores. Defaults to "cluster".
+                    maxLength: 128
+                    minLength: 1
+                    pattern: ^[a-zA-Z_][a-zA-Z0-9_]*$|[{][{] *args[.]
+                    type: string
+                  match:
+                    additionalProperties:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    description: |-
+                      The labels that an alert must have, with exact values, for example {severity: critical}. A matching alert
+                      applies if its clusterLabel names an updated cluster and it started firing after that cluster was assigned the
+                      revision, or if its rollout label names this rollout and it started firing after the run started. Such an alert
+                      fails the gate at any point in the run, regardless of failureLimit. 1 to 16 entries.
+                    maxProperties: 16
+                    minProperties: 1
+                    type: object
+                  watchdog:
+                    description: |-
+                      An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
+                      as healthy.
+                    nullable: true
+                    properties:
+                      alertname:
+                        default: Watchdog
+                        description: The value of the alert's alertname label. 1 to 128 characters. Defaults to "Watchdog".
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      silentSeconds:
+                        default: 300
+                        description: |-
+                          The time without a notification after which the alert is considered missing, in seconds. Must be greater than
+                          Alertmanager's repeat_interval for the alert. 30 to 86400. Defaults to 300.
+                        format: int64
+                        maximum: 86400.0
+                        minimum: 30.0
+                        type: integer
+                    type: object
+                required:
+                - match
+                type: object
+              args:
+                description: The arguments that the template takes. At most 32.
+                items:
+                  description: An argument of an analysis.
+                  properties:
+                    name:
+                      description: The name in `{{args.NAME}}`. 1 to 63 letters, digits, hyphens and underscores.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[A-Za-z0-9_-]+$
+                      type: string
+                    value:
+                      description: The default value, which can contain placeholders such as `{{workload}}`. If unset, each rollout must set the argument in analysis.args. At most 1024 characters.
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              background:
+                description: |-
+                  Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
+                  run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
+                  starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
+                  pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
+                nullable: true
+                type: boolean
+              compare:
+                description: |-
+                  Compares the success rate of the updated clusters with that of a control group over the same period. A revision
+                  that lowers the success rate fails even if it stays above the minimum. A degradation that affects both groups
+                  puts the run on hold instead of rolling it back. Setting compare also enables successRate, whose queries it
+                  uses.
+                nullable: true
+                properties:
+                  maxDrop:
+                    description: |-
+                      The maximum drop in the success rate of the updated clusters relative to the control group, in percentage
+                      points. For example, "0.3%" allows 99.6% if the control group is at 99.9%. The gate fails if the drop is
+                      significantly larger. A revision whose true drop equals maxDrop fails at most 5% of pauses, regardless of the
+                      number of measurements. From "0%" to "100%" with up to four decimal places.
+                    maxLength: 80
+                    pattern: ^(100(\.0{1,4})?|[0-9]{1,2}(\.[0-9]{1,4})?)%$|[{][{] *args[.]
+                    type: string
+                  with:
+                    description: |-
+                      The control group. NotYetUpdated: the planned clusters that this run has not reached and that still run their
+                      previous state. Once all clusters are updated, the comparison is skipped, and status.gate reports this.
+                    enum:
+                    - NotYetUpdated
+                    type: string
+                required:
+                - maxDrop
+                - with
+                type: object
+              failureLimit:
+                description: |-
+                  The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
+                  metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
+                  Defaults to 0, so the first failed measurement fails the gate.
+                format: int64
+                maximum: 1000.0
+                minimum: 0.0
+                nullable: true
+                type: integer
+              from:
+                description: The component that queries Prometheus.
+                enum:
+                - Hub
+                - Member
+                nullable: true
+                type: string
+              initialDelay:
+                description: |-
+                  The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
+                  during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
+                  metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+                maximum: 2592000.0
+                minimum: 0.0
+                nullable: true
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                  rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+              interval:
+                description: |-
+                  The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
+                  always taken at the end of the pause. 5s to 1h. Defaults to 30s.
+                maximum: 3600.0
+                minimum: 5.0
+                nullable: true
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                  rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+              maxPause:
+                description: |-
+                  How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
+                  the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+                  soon as the pause ends.
+                maximum: 2592000.0
+                minimum: 0.0
+                nullable: true
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                  rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+              metrics:
+                description: Additional metrics, each with its own provider. All of them must pass. At most 16.
+                items:
+                  description: A metric, which sets exactly one provider.
+                  properties:
+                    condition:
+                      description: |-
+                        The condition that the query result must meet, for example "value < 0.25" or "max <= 3 && count >= 2". `value`
+                        is the value of the only series; if there are several series, the measurement is inconclusive. `min`, `max`,
+                        `sum`, `avg` and `count` aggregate over all series. Compare them with a number using <, <=, >, >=, == or !=, and
+                        combine comparisons with &&. A series that is NaN is ignored, unless all are. 1 to 256 characters.
+                      maxLength: 256
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    failureLimit:
+                      description: |-
+                        The number of failed measurements that this metric tolerates. 0 to 1000. Defaults to the failureLimit of the
+                        analysis.
+                      format: int64
+                      maximum: 1000.0
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                    initialDelay:
+                      description: The warm-up time for this metric. At most 720h. Defaults to the initialDelay of the analysis.
+                      maximum: 2592000.0
+                      minimum: 0.0
+                      nullable: true
+                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                      x-kubernetes-int-or-string: true
+                      x-kubernetes-validations:
+                      - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                        rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                    interval:
+                      description: The time between measurements of this metric. 5s to 1h. Defaults to the interval of the analysis.
+                      maximum: 3600.0
+                      minimum: 5.0
+                      nullable: true
+                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                      x-kubernetes-int-or-string: true
+                      x-kubernetes-validations:
+                      - message: must be 5s to 1h, as a number of seconds or a string such as 90s, 15m or 1h30m
+                        rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('5s') && duration(self) <= duration('3600s'))
+                    job:
+                      description: |-
+                        A Job that the agent runs in each updated cluster, once per pause and soak. The pause waits for the Job. A Job
+                        that completes passes, and a container that exits with an error fails the gate. A Job that cannot start, is
+                        evicted or exceeds its deadline puts the run on hold. The member chart must enable Jobs.
+                      nullable: true
+                      properties:
+                        metadata:
+                          description: The namespace, labels and annotations of the Job. The agent chooses its name.
+                          nullable: true
+                          properties:
+                            annotations:
+                              additionalProperties:
+                                maxLength: 512
+                                type: string
+                              description: The annotations of the Job. At most 16.
+                              maxProperties: 16
+                              type: object
+                            labels:
+                              additionalProperties:
+                                maxLength: 512
+                                type: string
+                              description: The labels of the Job. At most 16.
+                              maxProperties: 16
+                              type: object
+                            namespace:
+                              description: The namespace of the Job, which must be a namespace of the payload. Defaults to `{{namespace}}`.
+                              maxLength: 128
+                              type: string
+                          type: object
+                        spec:
+                          description: |-
+                            A batch/v1 JobSpec of at most 8 KiB as JSON. backoffLimit defaults to 0, and activeDeadlineSeconds to 600. The
+                            pod's restartPolicy is always Never. activeDeadlineSeconds is at most 86400, parallelism 20 and completions 100.
+                            suspend, managedBy and selectors are not supported. The member chart restricts the pod's ServiceAccount,
+                            Secrets and privileges.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                      required:
+                      - spec
+                      type: object
+                    name:
+                      description: |-
+                        The name of the metric, used in messages. Must be a DNS label. "success-rate" and "success-rate-drop" are
+                        reserved if the analysis sets successRate or compare.
+                      maxLength: 80
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$|[{][{] *args[.]
+                      type: string
+                    query:
+                      description: |-
+                        A PromQL query, with the same placeholders as in successRate. A query that contains `{{cluster}}` or
+                        `{{labels.KEY}}` is measured for each updated cluster; any other query is measured once for all clusters. A
+                        cluster without a value for the label holds the run before it is updated. A selector with an offset, such as
+                        `offset 1d`, is a baseline and must end before the update. 1 to 2048 characters.
+                      maxLength: 2048
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    successCondition:
+                      description: |-
+                        The CEL expression that the response to web must meet, for example `result.status == "ok"`. `result` is the JSON
+                        body and `statusCode` the HTTP status. A 4xx or 5xx status is inconclusive unless the expression uses
+                        `statusCode`. A missing field is inconclusive, and iterating over an empty list counts as no data. Can contain
+                        placeholders. 1 to 1024 characters.
+                      maxLength: 1024
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    web:
+                      description: |-
+                        An HTTP request that is sent at every interval, either by the hub to a configured source or by the agent of each
+                        updated cluster to a Service. successCondition evaluates the response. A timeout, a connection error, a redirect
+                        or an unusable response is inconclusive.
+                      nullable: true
+                      properties:
+                        body:
+                          description: The body of a POST request, as text. At most 4096 characters.
+                          maxLength: 4096
+                          nullable: true
+                          type: string
+                        headers:
+                          description: |-
+                            At most 16 request headers. Accept, and Content-Type for a body, default to application/json. Authorization,
+                            Cookie, Host, the source's headers and headers that control proxies cannot be set.
+                          items:
+                            description: A request header of a web check.
+                            properties:
+                              key:
+                                description: The name of the header. 1 to 128 letters, digits, hyphens and underscores.
+                                maxLength: 128
+                                minLength: 1
+                                pattern: ^[-_A-Za-z0-9]+$|[{][{] *args[.]
+                                type: string
+                              value:
+                                description: The value of the header, which anyone who can read this object can see. At most 1024 characters.
+                                maxLength: 1024
+                                type: string
+                            required:
+                            - key
+                            - value
+                            type: object
+                          maxItems: 16
+                          type: array
+                        jsonBody:
+                          description: The body of a POST request, as an object that is sent as JSON.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        method:
+                          default: GET
+                          description: GET or POST. Defaults to GET. A source must allow POST in its methods.
+                          enum:
+                          - GET
+                          - POST
+                          type: string
+                        source:
+                          description: |-
+                            The name of an entry in web.sources of the controller's configuration, which holds the address and the
+                            credentials. If there is no such entry, the run does not start (reason SourceMissing). The hub sends one request
+                            per updated cluster if the check contains `{{cluster}}` or `{{labels.KEY}}`, and otherwise one for all clusters.
+                          maxLength: 80
+                          minLength: 1
+                          nullable: true
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$|[{][{] *args[.]
+                          type: string
+                        timeout:
+                          description: The time to wait for the whole response. 1s to 10s, or up to 30s with source. Defaults to 10s.
+                          maximum: 30.0
+                          minimum: 1.0
+                          nullable: true
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be 1s to 30s, as a number of seconds or a string such as 5s
+                            rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('1s') && duration(self) <= duration('30s'))
+                        url:
+                          description: |-
+                            With source, the path and query that are appended to the source's address, such as `/status?app=checkout`.
+                            Otherwise `http(s)://SERVICE[.NAMESPACE][:PORT]/PATH`, which requires analysis.web.enabled in the member chart.
+                            The Service must have a selector and be in a namespace of the payload, by default `{{namespace}}`. PORT is a
+                            number or a name. 1 to 2048 characters.
+                          maxLength: 2048
+                          minLength: 1
+                          type: string
+                      required:
+                      - url
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .body
+                        message: at most one of body and jsonBody may be set
+                        reason: FieldValueInvalid
+                        rule: '!(has(self.body) && has(self.jsonBody))'
+                      - fieldPath: .method
+                        message: 'a body requires method: POST'
+                        reason: FieldValueInvalid
+                        rule: '!(has(self.body) || has(self.jsonBody)) || (has(self.method) && self.method == ''POST'')'
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .query
+                    message: exactly one of query, job and web must be set
+                    reason: FieldValueInvalid
+                    rule: '[has(self.query), has(self.job), has(self.web)].exists_one(isSet, isSet)'
+                  - fieldPath: .condition
+                    message: query and condition must be set together
+                    reason: FieldValueInvalid
+                    rule: has(self.query) == has(self.condition)
+                  - fieldPath: .job
+                    message: a Job runs once per pause, so interval and failureLimit must not be set; use job.spec.backoffLimit for retries
+                    reason: FieldValueInvalid
+                    rule: '!has(self.job) || !(has(self.interval) || has(self.failureLimit))'
+                  - fieldPath: .successCondition
+                    message: web and successCondition must be set together; a query uses condition
+                    reason: FieldValueInvalid
+                    rule: has(self.web) == has(self.successCondition)
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              minSamples:
+                description: |-
+                  The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
+                  effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                format: int64
+                maximum: 1000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              onNoData:
+                description: What to do when a pause ends without data.
+                enum:
+                - Hold
+                - Rollback
+                nullable: true
+                type: string
+              prometheus:
+                description: The Prometheus to query. Defaults to the first source in the controller's configuration.
+                nullable: true
+                properties:
+                  address:
+                    description: |-
+                      The base URL of a Prometheus, for example "https://prometheus.example.com:9090". It consists of an optional scheme
+                      (http unless the port is 443), a lowercase host name or IPv4 address, and an optional port, path and query
+                      parameters. A trailing /api/v1/query is ignored. For credentials or headers, use a source. Its origin (scheme, host and port) must be
+                      listed in gates.allowedPrometheusOrigins of the controller's configuration, which is empty by default; otherwise
+                      the run waits (reason AddressNotAllowed). Queries are sent without credentials, and redirects are not followed.
+                    maxLength: 512
+                    minLength: 1
+                    nullable: true
+                    pattern: ^(https?://)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?(/[A-Za-z0-9._~:/-]*)?([?][!-"$-?A-~]*)?$|[{][{] *args[.]
+                    type: string
+                  source:
+                    description: |-
+                      The name of an entry in prometheus.sources of the controller's configuration, which holds the address and
+                      credentials. If there is no such entry, the run does not start (reason SourceMissing).
+                    maxLength: 80
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$|[{][{] *args[.]
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .source
+                  message: exactly one of source or address must be set
+                  reason: FieldValueInvalid
+                  rule: has(self.source) != has(self.address)
+              queryLanguage:
+                description: The language of a gate's queries.
+                enum:
+                - PromQL
+                - MetricsQL
+                - Other
+                nullable: true
+                type: string
+              successRate:
+                description: |-
+                  The required request success rate. If the analysis measures nothing else, the controller's default gate
+                  applies (gates.successRate, at least 99.5% unless configured otherwise).
+                nullable: true
+                properties:
+                  confidence:
+                    description: The confidence level for evaluating a success rate.
+                    enum:
+                    - 90%
+                    - 95%
+                    - 99%
+                    nullable: true
+                    type: string
+                  good:
+                    description: |-
+                      A PromQL query that counts the successful requests in the window and returns one series. These placeholders are
+                      substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{revision}}`, `{{labels.KEY}}` (a label of the
+                      MemberCluster) and `{{window}}` (the time since the cluster became healthy). Defaults to gates.successRate.good
+                      of the controller's configuration.
+                    maxLength: 2048
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  minRequests:
+                    description: |-
+                      The minimum number of requests that a measurement needs; with fewer, it has no data. 1 to 1000000000. Defaults
+                      to the controller's configured value, which is 100 unless overridden.
+                    format: int64
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  minimum:
+                    description: |-
+                      The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
+                      configured value, which is "99.5%" unless overridden.
+                    maxLength: 80
+                    nullable: true
+                    pattern: ^(100(\.0{1,4})?|[0-9]{1,2}(\.[0-9]{1,4})?)%$|[{][{] *args[.]
+                    type: string
+                  total:
+                    description: |-
+                      A PromQL query that counts all requests in the same window and returns one series. Defaults to
+                      gates.successRate.total of the controller's configuration.
+                    maxLength: 2048
+                    minLength: 1
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .good
+                  message: good and total must be set together; omit both to use the controller's default queries
+                  reason: FieldValueInvalid
+                  rule: has(self.good) == has(self.total)
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .prometheus
+              message: prometheus must not be set when from is Member; each agent queries its own --prometheus-url
+              reason: FieldValueInvalid
+              rule: '!(has(self.from) && self.from == ''Member'' && has(self.prometheus))'
+            - fieldPath: .compare
+              message: compare must not be set when from is Member; it requires one Prometheus with metrics for both groups
+              reason: FieldValueInvalid
+              rule: '!(has(self.from) && self.from == ''Member'' && has(self.compare))'
+            - fieldPath: .from
+              message: when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have
+              reason: FieldValueInvalid
+              rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.metrics) && size(self.metrics) > 0))'
+            - fieldPath: .background
+              message: background requires metrics when compare is set, because successRate is then measured only during pauses
+              reason: FieldValueInvalid
+              rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+            - fieldPath: .metrics
+              message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
+              reason: FieldValueInvalid
+              rule: '!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in [''success-rate'', ''success-rate-drop''])'
+        required:
+        - spec
+        title: RolloutAnalysisTemplate
+        type: object
+        x-kubernetes-validations:
+        - message: metadata.name must be a DNS label of at most 63 characters
+          reason: FieldValueInvalid
+          rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63
+    served: true
+    storage: true
