@@ -7,7 +7,7 @@ mod web;
 use std::sync::Arc;
 use std::time::Duration;
 
-use analysis_provider::{Provider as _, run_calls};
+use analysis_provider::{NamedSemaphores, Provider as _, run_calls};
 use crds::{Check, CheckSpec, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
 use futures::FutureExt as _;
 use kube::Client;
@@ -26,10 +26,15 @@ use web::WebProvider;
 
 /// The timeout of one query, which is the hub's timeout minus the round trip.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time that a query may wait for its turn, which is what remains of the hub's timeout.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time reserved for sending the results to the hub.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent batches. Each rollout has at most one in flight.
-const MAX_CONCURRENT_BATCHES: usize = 16;
+const MAX_CONCURRENT_BATCHES: usize = 256;
+/// The maximum number of concurrent checks in one namespace, so that a tenant whose Service hangs delays no other
+/// tenant. Queries to Prometheus have a separate limit of the same size.
+const MAX_CALLS_PER_NAMESPACE: usize = 16;
 /// The maximum number of queries per batch, which matches the hub's limit.
 const MAX_QUERIES: usize = 64;
 
@@ -43,6 +48,7 @@ pub struct QueryRunner {
     jobs: JobProvider,
     prometheus: Option<PrometheusProvider>,
     permits: Arc<Semaphore>,
+    namespace_permits: NamedSemaphores,
     metrics: Arc<Metrics>,
 }
 
@@ -58,6 +64,7 @@ impl QueryRunner {
             jobs: JobProvider::new(applier),
             prometheus: prometheus.map(PrometheusProvider::new),
             permits,
+            namespace_permits: NamedSemaphores::new(MAX_CALLS_PER_NAMESPACE),
             metrics: Arc::clone(&applier.metrics),
         }
     }
@@ -113,6 +120,13 @@ impl QueryRunner {
     }
 
     async fn run_query(&self, query: &ProviderQuery, at_millis: i64, timeout: Duration) -> QueryResult {
+        let namespace = if let ProviderQuery::Check(check) = query { check.spec.namespace() } else { None };
+        let permits = self.namespace_permits.get(namespace.unwrap_or_default());
+        let Ok(_permit) = tokio::time::timeout(QUEUE_TIMEOUT, permits.acquire()).await else {
+            return QueryResult::Unavailable(format!(
+                "{MAX_CALLS_PER_NAMESPACE} slow measurements are already running"
+            ));
+        };
         match (query, &self.prometheus) {
             (ProviderQuery::Metric(text), Some(provider)) => {
                 provider.start(&MetricQuery { text, at_millis, timeout }).await

@@ -112,7 +112,8 @@ fn every_example_is_tested_and_indexed() {
 
 #[test]
 fn guides_start_with_an_example() {
-    let examples = read_files("examples");
+    let mut examples = read_files("examples");
+    examples.extend(read_files("examples/templates"));
     let mut pages = read_files("docs/guides");
     pages.insert("README.md".to_owned(), std::fs::read_to_string(repository().join("README.md")).unwrap());
     for (name, page) in pages {

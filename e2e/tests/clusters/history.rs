@@ -131,3 +131,16 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
     tokio::time::timeout(std::time::Duration::from_secs(10), browser.page.clone().close()).await.unwrap().unwrap();
     violations
 }
+
+/// Asserts that the page of a rollout's first run lists this result of a Job or web check.
+pub async fn assert_check_is_shown(playground: &Playground, rollout: &str, evidence: &str) {
+    let uid = playground.kubectl().ok(&["get", "csro", rollout, "-o=jsonpath={.metadata.uid}"]).await.unwrap();
+    let browser = Browser::open(playground.dir()).await;
+    browser.page.goto(&format!("{}/#run={uid}/1", controllers::dashboard_url(playground))).await.unwrap();
+    let script =
+        format!("return document.getElementById('run-charts').innerText.includes({});", serde_json::json!(evidence));
+    browser.wait_until(evidence, &script).await;
+    browser.save_screenshot(rollout).await;
+    assert_eq!(browser.accessibility_violations(rollout).await, [""; 0]);
+    browser.page.clone().close().await.unwrap();
+}

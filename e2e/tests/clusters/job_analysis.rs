@@ -13,6 +13,7 @@ use crate::common::{
     EAST, V1, V2, V3, WEST, apply, assert_contains_all, controllers, eventually, label_member, member_kubectl,
     members_with, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
 };
+use crate::history::assert_check_is_shown;
 
 const AGENT: &str = "prod-us-east/agent";
 const STRATEGY: &str = "{canary: {steps: [{setWeight: 100}], soakSeconds: 5}}";
@@ -151,6 +152,7 @@ fn rule_68_jobs_pass_fail_or_hold_and_run_exactly_once() {
             Box::pin(preflight_only_dry_runs(playground)),
             Box::pin(agent_and_admission_policy_restrict_the_same_pods(playground)),
         );
+        assert_check_is_shown(playground, failed.name, "exit code 1").await;
         let kept = failed.job_uids().await;
         job_survives_its_agent_and_the_leader(playground).await;
         assert!(!kept.is_empty() && failed.job_uids().await == kept, "the failed Job is kept");

@@ -22,6 +22,7 @@ use crate::common::{
     EAST, V2, WEST, apply, assert_contains_all, assert_fails, controllers, eventually, kubectl_on, label_member,
     member_kubectl, members_with, rollout_of, start_fleet, stop_fleet, wait_for_phase, wait_for_status,
 };
+use crate::history::assert_check_is_shown;
 
 const API_KEY: &str = "key-of-the-source";
 const IS_OK: &str = "result.status == 'ok'";
@@ -193,6 +194,7 @@ async fn rule_69_web_checks_pass_and_fail_only_on_evidence() {
         Box::pin(errors_hold(&fleet, &server)),
         Box::pin(agent_token_cannot_call_system_namespaces(&fleet)),
     );
+    assert_check_is_shown(&fleet, "service-fails", r#"result.status = "degraded""#).await;
     Box::pin(preflight_rejects_targets_and_sends_nothing(&fleet, &server)).await;
     Box::pin(killed_agent_and_leader_repeat_the_request(&fleet, &server)).await;
     stop_fleet(fleet).await;

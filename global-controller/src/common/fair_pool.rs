@@ -1,11 +1,8 @@
 //! Runs CPU-bound work whose size a tenant controls, off the async runtime and fairly between tenants.
 
-use std::borrow::Borrow;
-use std::collections::HashMap;
-use std::hash::Hash;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use parking_lot::Mutex;
+pub(crate) use analysis_provider::NamedSemaphores;
 use tokio::sync::Semaphore;
 
 /// Maximum number of jobs that run at once. Each can hold a few parsed copies of a payload, about 30 MiB in all.
@@ -43,34 +40,6 @@ impl FairPool {
             job()
         })
         .await
-    }
-}
-
-/// One semaphore per name, such as a tenant or a user. A semaphore is kept only while it is in use.
-pub(crate) struct NamedSemaphores<Name = String> {
-    permits: usize,
-    semaphores: Mutex<HashMap<Name, Weak<Semaphore>>>,
-}
-
-impl<Name: Eq + Hash> NamedSemaphores<Name> {
-    /// Gives each name this number of permits.
-    pub fn new(permits: usize) -> Self {
-        Self { permits, semaphores: Mutex::default() }
-    }
-
-    /// Returns the semaphore of `name`.
-    pub fn get<Key>(&self, name: &Key) -> Arc<Semaphore>
-    where
-        Name: Borrow<Key>,
-        Key: Eq + Hash + ToOwned<Owned = Name> + ?Sized,
-    {
-        let mut semaphores = self.semaphores.lock();
-        semaphores.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let semaphore = Arc::new(Semaphore::new(self.permits));
-            semaphores.retain(|_, semaphore| semaphore.strong_count() > 0);
-            semaphores.insert(name.to_owned(), Arc::downgrade(&semaphore));
-            semaphore
-        })
     }
 }
 

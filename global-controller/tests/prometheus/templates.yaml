@@ -169,3 +169,17 @@
     up: 1 1 0 0
     series:
     - ['pod="checkout-7d9c5b6f84-x2k9z"', 0 0 _ _]
+- template: error-ratio.yaml
+  metric: http_requests_total
+  labels: namespace="$",service="checkout"
+  cases:
+  - {name: absent, verdict: NoData, series: []}
+  - name: no-errors
+    verdict: Pass
+    series:
+    - ['code="200"', 0 1000 2000 3000]
+  - name: errors
+    verdict: Fail
+    series:
+    - ['code="200"', 0 1000 2000 3000]
+    - ['code="503"', 0 100 200 300]

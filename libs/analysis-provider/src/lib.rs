@@ -3,11 +3,13 @@
 //! The core decides which measurement is due and what its result means for the run. A provider only takes it.
 
 mod cel_pool;
+mod named_semaphores;
 pub mod web;
 
 use crds::{CheckOperation, QueryResult};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
+pub use named_semaphores::NamedSemaphores;
 
 pub use cel_pool::run_in_turn;
 
