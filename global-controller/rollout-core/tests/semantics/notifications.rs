@@ -46,7 +46,7 @@ fn rule_71_abort_and_revert_are_rollbacks_and_not_holds() {
     assert_eq!(take(&mut sim), ["RolledBack Aborted 2"]);
     let mut sim = soaking("{}");
     sim.release_image("v2");
-    assert_eq!(take(&mut sim), ["RolledBack Reverted 2", "Started RunStarted 3", "Succeeded NothingToDo 3"]);
+    assert_eq!(take(&mut sim), ["RolledBack Reverted 2", "Started RunStarted 3", "Succeeded Succeeded 3"]);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn rule_71_failed_gate_is_reported_by_its_effect() {
         let mut sim = soaking(rollback);
         sim.degrade("dev1");
         sim.run_for(60);
-        assert!(sim.notifications[0].message.contains("success-rate"), "{:?}", sim.notifications);
+        assert!(sim.notifications[0].message.contains("cluster dev1"), "{:?}", sim.notifications);
         assert_eq!(take(&mut sim), [expected]);
     }
 }

@@ -58,7 +58,7 @@ fn describe_event(event: NotificationEvent) -> (&'static str, &'static str, &'st
         NotificationEvent::Succeeded => ("rollout.succeeded", "succeeded", "white_check_mark"),
         NotificationEvent::OnHold => ("rollout.on_hold", "is on hold", "warning"),
         NotificationEvent::RolledBack => ("rollout.rolled_back", "was rolled back", "rewind"),
-        NotificationEvent::Failed => ("rollout.failed", "failed and was not completely rolled back", "rotating_light"),
+        NotificationEvent::Failed => ("rollout.failed", "failed", "rotating_light"),
     }
 }
 
