@@ -306,7 +306,8 @@ Examples:
     /// Take an urgent revision past the queue, pauses and soaks
     ///
     /// A queued revision supersedes the current run. Health checks, failure budgets, approvals and dependencies still
-    /// apply. The analysis runs in the background, and a failure rolls back. Requires the RBAC verb expedite.
+    /// apply. Analysis Jobs are skipped. Other metrics are measured in the background, and a failure rolls back.
+    /// Requires the RBAC verb expedite.
     #[command(after_help = "Examples:
   # Expedite a hotfix that has been applied to the rollout checkout
   kubectl clusterrollout expedite checkout --revision=ccaf0e5 --reason=INC-1234")]

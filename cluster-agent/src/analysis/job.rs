@@ -121,7 +121,7 @@ impl JobProvider {
             Error::Refused(reason) => QueryResult::Failed(reason),
             Error::Cluster(error) if error.invalid_object().is_some() => QueryResult::Failed(error.to_string()),
             Error::Cluster(error) if error.is_forbidden() => QueryResult::Failed(format!(
-                "{error}; if the agent lacks permissions, set analysis.jobs.enabled in the member chart"
+                "{error}; check the namespace's quotas and policies, and the member chart's analysis.jobs"
             )),
             error => QueryResult::Unavailable(with_causes(&error)),
         })

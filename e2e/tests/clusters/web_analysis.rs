@@ -251,7 +251,7 @@ async fn errors_hold(playground: &Playground, server: &Server) {
             ((get("/malformed"), IS_OK), "not JSON"),
             ((get("/redirect"), "statusCode == 200"), "redirects are not followed"),
             ((get("/large?watch=1"), IS_OK), "longer than"),
-            ((get("/unavailable"), IS_OK), "HTTP 503"),
+            ((get("/unavailable"), if base.is_empty() { "statusCode == 200" } else { IS_OK }), "HTTP 503"),
             ((rejected, "statusCode == 200"), rejection),
         ]
         .into_iter()

@@ -63,7 +63,9 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     let waves = plan_waves(rollout, payload, &members, inputs);
     for wave in &waves {
         let step = wave.planned_step(inputs);
-        plan.min_duration_seconds += i64::from(step.pause_seconds) + i64::from(step.soak_seconds);
+        let gate = wave.run.gating.gate.iter().filter(|_| step.gate.is_some() && !step.adds.is_empty());
+        let warm_up = gate.flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
+        plan.min_duration_seconds += i64::from(warm_up.fold(step.pause_seconds + step.soak_seconds, u32::max));
         plan.steps.push(step);
     }
     if let Some(run) = waves.first().map(|wave| &wave.run) {

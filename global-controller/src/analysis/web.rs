@@ -140,9 +140,9 @@ impl SourceRequest {
         let mut secrets = self.source.secret_values().await?;
         let mut response = self.source.client.send(build).await.map_err(to_result)?;
         let status = response.status();
-        // These concern the hub and not the revision, even if the condition uses `statusCode`.
-        if matches!(status.as_u16(), 401 | 403 | 407 | 429) {
-            return Err(QueryResult::Unavailable(format!("the source rejected the request: HTTP {status}")));
+        // These concern the hub or the source, and not the revision, even if the condition uses `statusCode`.
+        if matches!(status.as_u16(), 401 | 403 | 407 | 408 | 429 | 500..) {
+            return Err(QueryResult::Unavailable(format!("the source returned HTTP {status}")));
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| to_result(error.into()))? {

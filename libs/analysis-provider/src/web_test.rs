@@ -39,6 +39,11 @@ fn rule_69_missing_and_empty_values_are_not_evidence() {
     let cases = [
         ("result.missing == 1", Inconclusive),
         ("result.gap < 1", Inconclusive),
+        ("result.gap != 'failed'", Inconclusive),
+        ("result.gap == result.gap", Inconclusive),
+        ("result.text == 0.5", Inconclusive),
+        ("double('NaN') != result.errors", Inconclusive),
+        ("result.gap == null && result.text != null && result.errors != 4.5 && result.none == []", Pass),
         ("result.none[0] < 1", Inconclusive),
         ("result.errors", Inconclusive),
         ("result.errors / size(result.none) < 1", Inconclusive),

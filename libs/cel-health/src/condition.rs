@@ -5,10 +5,11 @@
 //!
 //! - A macro over an empty list or map is an error, so `[].all(…)` is neither true nor false.
 //! - JSON has one number type, so arithmetic accepts integers with doubles, and `5 / 100` is 0.05 instead of 0.
+//! - Comparing different types is an error, so a `null` status is neither `"ok"` nor different from `"failed"`.
 
 use cel::ExecutionError;
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, operators};
-use cel::common::types::{CelDouble, CelInt, CelList, CelMap};
+use cel::common::types::{CelBool, CelDouble, CelInt, CelList, CelMap, CelUInt};
 use cel::common::value::{CowVal, Val};
 
 use crate::error::Error;
@@ -25,6 +26,9 @@ const ARITHMETIC: [(&str, &str); 4] = [
     (operators::MULTIPLY, "@multiply"),
     (operators::DIVIDE, "@divide"),
 ];
+
+/// Each equality operator, with the function that replaces it unless an operand is the literal `null`.
+const EQUALITY: [(&str, &str); 2] = [(operators::EQUALS, "@equals"), (operators::NOT_EQUALS, "@not_equals")];
 
 /// A variable, or a constant path into one, that a condition reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +92,7 @@ pub(crate) fn references(node: &mut IdedExpr) -> Vec<Reference> {
     found
 }
 
-/// Parses a condition, and routes its ranges and its arithmetic through the [`functions`].
+/// Parses a condition, and routes its ranges, arithmetic and equality through the [`functions`].
 pub(crate) fn parse(text: &str) -> Result<IdedExpr, Error> {
     let mut expression = crate::syntax::parse(text)?;
     rewrite(&mut expression);
@@ -104,8 +108,11 @@ fn rewrite(node: &mut IdedExpr) {
             let (func_name, args) = (NONEMPTY_FUNCTION.to_owned(), vec![std::mem::take(&mut macro_call.iter_range)]);
             macro_call.iter_range = node_of(Expr::Call(CallExpr { func_name, target: None, args }));
         }
+        Expr::Call(call) if call.args.iter().any(|node| matches!(node.expr, Expr::Literal(LiteralValue::Null))) => {}
         Expr::Call(call) if !call.args.iter().any(is_accumulator) => {
-            if let Some(&(_, function)) = ARITHMETIC.iter().find(|(operator, _)| *operator == call.func_name) {
+            if let Some(&(_, function)) =
+                ARITHMETIC.iter().chain(&EQUALITY).find(|(operator, _)| *operator == call.func_name)
+            {
                 function.clone_into(&mut call.func_name);
             }
         }
@@ -122,7 +129,25 @@ pub(crate) fn functions() -> Vec<(&'static str, Function)> {
         if is_empty { Err(ExecutionError::function_error(NONEMPTY_FUNCTION, "empty range")) } else { Ok(range) }
     });
     let arithmetic = ARITHMETIC.map(|(operator, name)| (name, arithmetic_function(operator)));
-    arithmetic.into_iter().chain([(NONEMPTY_FUNCTION, nonempty)]).collect()
+    let equality = EQUALITY.map(|(operator, name)| (name, equality_function(operator)));
+    arithmetic.into_iter().chain(equality).chain([(NONEMPTY_FUNCTION, nonempty)]).collect()
+}
+
+fn equality_function(operator: &'static str) -> Function {
+    Box::new(move |call| {
+        let [left, right] = &call.args[..] else { return Err(ExecutionError::MissingArgumentOrTarget) };
+        let (left, right) = (left.as_ref(), right.as_ref());
+        let [left_type, right_type] = [left, right].map(|value| match to_double(value) {
+            Some(number) if number.is_nan() => "NaN",
+            None if value.downcast_ref::<CelUInt>().is_none() => value.get_type().name(),
+            _ => "number",
+        });
+        if left_type != right_type || ["NaN", "null_type"].contains(&left_type) {
+            let message = format!("cannot compare {left_type} with {right_type}");
+            return Err(ExecutionError::function_error(operator.trim_matches('_'), message));
+        }
+        Ok(CowVal::owned(CelBool::from(left.equals(right) == (operator == operators::EQUALS))))
+    })
 }
 
 fn arithmetic_function(operator: &'static str) -> Function {

@@ -166,9 +166,9 @@ fn rollback_reason(run: &Run) -> &'static str {
 
 /// Returns whether the decision raised `alert`, and the alert is not flapping.
 fn is_new(alert: &RaisedAlert, before: &RolloutState) -> bool {
-    let run_started_at = before.run().map_or(0, |run| run.started_at);
+    let attempt_started_at = before.run().map_or(0, |run| run.started_at.max(run.retry_since));
     let is_recent = |old: &RaisedAlert| {
-        old.until.is_none_or(|until| alert.since - until < FLAPPING_MILLIS && old.since >= run_started_at)
+        old.until.is_none_or(|until| alert.since - until < FLAPPING_MILLIS && old.since >= attempt_started_at)
     };
     alert.until.is_none() && !before.header.alerts.0.iter().any(|old| old.key == alert.key && is_recent(old))
 }

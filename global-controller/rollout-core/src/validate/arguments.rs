@@ -121,6 +121,12 @@ impl Syntax {
         let value = without_placeholders(value);
         let (is_valid, requirement) = match self {
             Self::Text => return None,
+            Self::Url
+                if before.split_once("://").is_some_and(|(_, host)| !host.contains('/'))
+                    && value.find('/') > Some(0) =>
+            {
+                (false, "is part of a host name, so it must not contain /")
+            }
             Self::Url => (
                 !value.contains("..") && value.chars().all(|char| is_alphanumeric_or(char, "-._~:/,*+=")),
                 "is part of a URL, so it must have only letters, digits and -._~:/,*+= and must not contain ..",
@@ -208,6 +214,7 @@ mod tests {
             ("successCondition", r"result.a == r'\' && result.b < @", "5", "5 || true"),
             ("successCondition", r#"result.a == """a"b""" && @"#, "true", "false || true"),
             ("url", "http://a/@?b=c", "v1/{{labels.a.io/b}}", "x#"),
+            ("url", "http://@.shop/health", "checkout", "other/always-ok/"),
             ("url", "/teams/@", "shop", "../admin"),
             ("body", r#"{"a": "@"}"#, "b & c", r#"b", "admin": "true"#),
             ("body", "a=@", "b-c", "b&admin=true"),

@@ -48,6 +48,8 @@ fn check_web(field: &str, web: &WebMetric, success_condition: String, problems: 
         }
     }
     let timeout = timeout.map_or(WEB_TIMEOUT_SECONDS, |timeout| timeout.0);
+    let message = format!("must be 1s to {max_timeout}s for this target; use a Job for a slower test");
+    problems.require((1..=max_timeout).contains(&timeout), &format!("{field}.timeout"), &timeout.to_string(), &message);
     WebCheck {
         source,
         url,
@@ -55,7 +57,7 @@ fn check_web(field: &str, web: &WebMetric, success_condition: String, problems: 
         method,
         headers,
         body: body.or_else(|| json_body.map(|json| json.to_string())).unwrap_or_default(),
-        timeout_seconds: problems.check_number(&format!("{field}.timeout"), timeout, 1, max_timeout),
+        timeout_seconds: u32::try_from(timeout).unwrap_or_default(),
         success_condition,
     }
 }

@@ -212,3 +212,23 @@ fn name_success_rate_is_reserved_only_beside_the_built_in_metric() {
     assert!(canaries(20, &format!("{{{metrics}}}")).rollout().is_ok());
     assert!(canaries(20, &format!("{{successRate: {{}}, {metrics}}}")).rollout().is_err());
 }
+
+#[test]
+fn rule_71_hold_after_a_retry_is_reported_again() {
+    let mut sim = with_job("");
+    respond(&mut sim, &["m1"], &finished(Verdict::Inconclusive));
+    sim.run_for(10);
+    sim.submit_action(ActionKind::Retry);
+    sim.run_for(10);
+    assert_eq!(sim.notifications.iter().filter(|sent| sent.reason == "GateInconclusive").count(), 2);
+}
+
+#[test]
+fn rule_59_expedite_says_that_it_skips_jobs() {
+    let mut sim = with_job("");
+    sim.run_for(3);
+    let action = sim.submit_action(ActionKind::Expedite);
+    sim.settle();
+    assert!(sim.outcome_of(&action).contains("analysis Jobs"), "{}", sim.outcome_of(&action));
+    assert_eq!(operations(&mut sim, 30), [Cancel]);
+}

@@ -11,8 +11,7 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     check_rollout(draft, action)?;
     check_can_expedite(draft, action)?;
     let (revision, user) = (&action.spec.revision, format!("{}{}", action.spec.user, format_reason(action)));
-    let effect =
-        "It skips the queue, pauses and soaks. Health checks, failure budgets, approvals and dependencies still apply.";
+    let effect = "It skips the queue, pauses, soaks and analysis Jobs. Health checks, failure budgets, approvals and dependencies still apply.";
     draft.emit_event(
         EventKind::Warning,
         "Expedited",
