@@ -22,7 +22,8 @@ pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
     let follows_spec = |run: &&mut Run| run.phase == RunPhase::Succeeded && Some(&run.revision) == revision;
     let Some(run) = draft.run_mut(CampaignKind::Latest).filter(follows_spec) else { return };
     // An expedited run can succeed before its first measurement.
-    let skipped_seconds = if run.expedited_by.is_some() { run.pipeline.longest_pause() } else { 0 };
+    let skipped_seconds =
+        if run.expedited_by.is_some() { run.pipeline.longest_pause() + run.pipeline.longest_warm_up() } else { 0 };
     let ends_at = accepted_at + i64::from(rollout.window_seconds.max(skipped_seconds)) * 1000;
     if let Some(open) = &mut run.gating.window_ends_at {
         *open = ends_at;

@@ -24,7 +24,10 @@ use crate::planning::catch_up::catch_up_after_failure;
 use crate::planning::dependencies::dependency_wait;
 use crate::planning::stages::needs_extending_run;
 use crate::planning::waves::current_weight;
-use crate::{Campaign, Clock, MemberPhase, MemberSelection, Payload, Rollout, Run, RunPhase, Step};
+use crate::{
+    Campaign, Clock, MemberPhase, MemberSelection, Payload, Pipeline, Rollout, Run, RunPhase, Step, Target, targets,
+    targets_of,
+};
 
 /// Starts a run if the payload is new and nothing blocks it, and otherwise syncs the latest run with the spec. Returns
 /// the selected members that the rollout has claimed.
@@ -126,7 +129,8 @@ fn sync_pipeline(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
     let Some((Campaign { run, .. }, records)) = draft.campaign_mut(kind) else { return };
     let is_pinned = run.gating.window_ends_at.is_some() && rollout.newest_revision() != Some(&run.revision);
     let pipeline = &rollout.pipeline_for(&run.pipeline);
-    if is_pinned || !run.evaluates_members() || run.pipeline == *pipeline {
+    if is_pinned || !run.evaluates_members() || run.pipeline == *pipeline || has_foreign_checks(run, rollout, pipeline)
+    {
         return;
     }
     // The stage of each updated member, and the position of the stage that matches the member now.
@@ -150,6 +154,15 @@ fn sync_pipeline(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
         run.gating.background_since = inputs.now;
     }
     draft.clear_tallies();
+}
+
+/// Returns whether the spec's checks could run in a namespace for which its author was not authorized, because only the
+/// payload of the run has that namespace (rule 67).
+fn has_foreign_checks(run: &Run, rollout: &Rollout, pipeline: &Pipeline) -> bool {
+    let namespaces = |targets: Vec<Target>| targets.into_iter().map(|target| target.namespace).collect::<BTreeSet<_>>();
+    run.is_progressing()
+        && pipeline.analyses().any(|(_, analysis)| analysis.checks().next().is_some())
+        && !namespaces(targets_of(&run.payload)).is_subset(&namespaces(targets(rollout)))
 }
 
 /// Syncs the failure rules and the drift policy. Changes apply immediately, including to a rollback or catch-up.

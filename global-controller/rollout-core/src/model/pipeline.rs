@@ -112,6 +112,15 @@ impl Pipeline {
         self.stages.iter().any(|stage| self.analysis_of(&stage.name).is_none_or(needs_source))
     }
 
+    /// Returns the longest time that `initialDelay` postpones a first measurement, in seconds.
+    pub(crate) fn longest_warm_up(&self) -> u32 {
+        let schedules = self
+            .analyses()
+            .flat_map(|(_, analysis)| analysis.metrics.iter().map(|metric| metric.schedule).chain([analysis.schedule]));
+        let delayed = schedules.filter(|schedule| schedule.initial_delay_seconds > 0);
+        delayed.map(|schedule| schedule.initial_delay_seconds + schedule.interval_seconds).max().unwrap_or(0)
+    }
+
     /// Returns the longest pause or soak of any stage, in seconds.
     pub(crate) fn longest_pause(&self) -> u32 {
         self.stages.iter().map(Stage::longest_pause).max().unwrap_or(0)

@@ -232,3 +232,24 @@ fn rule_59_expedite_says_that_it_skips_jobs() {
     assert!(sim.outcome_of(&action).contains("analysis Jobs"), "{}", sim.outcome_of(&action));
     assert_eq!(operations(&mut sim, 30), [Cancel]);
 }
+
+#[test]
+fn rule_67_spec_without_the_namespace_of_the_run_cannot_add_a_job() {
+    let mut sim = canaries(60, "");
+    sim.settle();
+    sim.edit(|spec| (spec.image, spec.analysis) = (None, Some(format!("{{metrics: [{JOB}]}}"))));
+    sim.settle();
+    // Measurements continue while the spec is invalid.
+    sim.edit(|spec| spec.deadline_seconds = Some(0));
+    assert_eq!(operations(&mut sim, 10), []);
+}
+
+#[test]
+fn rule_59_rollback_window_of_an_expedited_run_outlasts_the_initial_delay() {
+    let mut sim = canaries(20, "{initialDelay: 1m, metrics: [{name: load, query: up, condition: value < 1}]}");
+    sim.stub_metric("load", None, single_value(2.0));
+    sim.settle();
+    sim.submit_action(ActionKind::Expedite);
+    sim.run_for(100);
+    assert_eq!(sim.phase(), Phase::RolledBack);
+}
