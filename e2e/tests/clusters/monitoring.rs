@@ -54,6 +54,12 @@ fn alert_rules_fire_and_dashboard_queries_return_data() {
 }
 
 async fn check_rules_and_dashboard(playground: &Playground) {
+    // Notification metrics exist only with a receiver. Its Secret is missing, so every post fails.
+    let receiver = serde_json::json!({"name": "dead", "address": "http://127.0.0.1:1", "signingKeySecretRef": {"name": "absent", "key": "key"}});
+    playground
+        .configure(|config| config["notifications"] = serde_json::json!({"receivers": [receiver]}))
+        .await
+        .unwrap();
     // Restart the controllers, so that counters from earlier tests cannot satisfy the queries.
     controllers::stop_all(playground).await;
     controllers::start_all(playground).await;

@@ -101,6 +101,7 @@ async fn measure(sources: &Sources, spec: &Value, namespace: &str) -> rollout_co
         }
         text.replace("{{namespace}}", namespace)
             .replace("{{workload}}", "checkout")
+            .replace("{{cluster}}", "east")
             .replace("{{window}}", &format!("{}s", 3 * STEP))
     };
     let (rule, queries) = if let Some(rate) = spec.get("successRate") {

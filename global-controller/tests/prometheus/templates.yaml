@@ -171,7 +171,7 @@
     - ['pod="checkout-7d9c5b6f84-x2k9z"', 0 0 _ _]
 - template: error-ratio.yaml
   metric: http_requests_total
-  labels: namespace="$",service="checkout"
+  labels: cluster="east",namespace="$",service="checkout"
   cases:
   - {name: absent, verdict: NoData, series: []}
   - name: no-errors

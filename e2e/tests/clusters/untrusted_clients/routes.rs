@@ -146,7 +146,10 @@ fn matrix_covers_every_route() {
     for part in ["global-controller/src", "libs/rollout-client/src", "libs/store/src"] {
         for file in source_files(&sources.join(part)) {
             let text = std::fs::read_to_string(&file).unwrap();
-            routes.extend(text.split(".route(\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())));
+            let product_code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+            routes.extend(
+                product_code.split(".route(\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())),
+            );
         }
     }
     assert!(routes.len() > 30, "{routes:?}");

@@ -30,8 +30,18 @@ impl Baseline {
     }
 
     pub async fn restore(&self, playground: &Playground) {
-        if playground.configuration().unwrap() != self.configuration {
-            playground.configure(|config| config.clone_from(&self.configuration)).await.unwrap();
+        let current = playground.configuration().unwrap();
+        if current != self.configuration {
+            // Only the changed sections are restored, because each replica has its own addresses in the others.
+            let is_changed = |key: &str| current[key] != self.configuration[key];
+            let restore = |config: &mut Value| {
+                let sections = config.as_object_mut().unwrap();
+                sections.retain(|key, _| !is_changed(key));
+                sections.extend(
+                    self.configuration.as_object().unwrap().clone().into_iter().filter(|(key, _)| is_changed(key)),
+                );
+            };
+            playground.configure(restore).await.unwrap();
             // The controllers would reload the configuration themselves, but only during the next test.
             controllers::stop_all(playground).await;
             controllers::start_all(playground).await;
