@@ -88,6 +88,7 @@ pub use v1alpha1::payload::substitution::{
     MAX_VARIABLES, MAX_VARIABLES_BYTES, Substitution, SubstitutionError, has_variable, is_variable_name,
 };
 pub use v1alpha1::payload::{Content, FullPayload, Payload, Revision};
+pub use v1alpha1::policy::*;
 pub use v1alpha1::rollout::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, OnNewRevision, Rollback, RollbackMode,
     RollbackScope, RolloutStrategy, WaveOrder, spec_hash,

@@ -11,6 +11,7 @@ pub(crate) mod member;
 pub(crate) mod metric;
 pub(crate) mod object_ref;
 pub(crate) mod payload;
+pub(crate) mod policy;
 pub(crate) mod rollout;
 pub(crate) mod scopes;
 pub(crate) mod selector;

@@ -81,6 +81,7 @@ pub use model::inputs::{DesiredState, Inputs, Recovery};
 pub use model::manifests;
 pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage, UpdateStatus};
 pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
+pub use model::policy::{ClosedPeriod, Policies, Policy};
 pub use model::problem::{Problem, ProblemScope};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
 pub use model::rollout::{FailureRules, OnConflict, Payload, Rollout};

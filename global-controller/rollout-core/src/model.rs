@@ -16,6 +16,7 @@ pub mod manifests;
 pub(crate) mod member;
 pub(crate) mod pipeline;
 pub(crate) mod placeholders;
+pub(crate) mod policy;
 pub(crate) mod problem;
 pub(crate) mod retained;
 pub(crate) mod rollout;

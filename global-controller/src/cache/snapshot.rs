@@ -112,6 +112,7 @@ impl Caches {
                 scopes,
                 member: hub_member,
                 dependencies,
+                policies: rollout_core::Policies::default(),
             },
             recovery: mirror.recovery.map(|recovery| {
                 let (status, is_current) = hub_status(object);

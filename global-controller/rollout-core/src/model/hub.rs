@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Dependencies, Millis};
+use crate::{Dependencies, Millis, Policies};
 
 /// The state of the hub, other than the rollout object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,9 @@ pub struct HubInfo {
     /// The state of the rollouts in `dependsOn`.
     #[serde(default, skip_serializing_if = "Dependencies::is_empty")]
     pub dependencies: Dependencies,
+    /// The policies that can apply to the rollout.
+    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    pub policies: Policies,
 }
 
 /// The member that represents the hub itself.

@@ -1,0 +1,124 @@
+//! `RolloutPolicy`: the requirements of a platform team for the rollouts that update its clusters.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::duration::duration_schema;
+use crate::{AnalysisArgument, ClusterSelector, Seconds, TemplateReference};
+
+/// The clusters and namespaces that a policy selects, and what it requires there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, CustomResource, Serialize, Deserialize, KubeSchema)]
+#[kube(
+    group = "rollout.example.com",
+    version = "v1alpha1",
+    kind = "RolloutPolicy",
+    plural = "rolloutpolicies",
+    shortname = "ropol",
+    category = "rollouts",
+    derive = "PartialEq",
+    doc = "A RolloutPolicy restricts how and when rollouts update the clusters and namespaces that it selects. All matching policies apply, and no policy blocks a rollback.",
+    validation = Rule::new("self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63").message("metadata.name must be a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+)]
+#[serde(rename_all = "camelCase")]
+pub struct RolloutPolicySpec {
+    /// Selects clusters by the labels of their MemberCluster. By default, the policy selects all clusters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_selector: Option<ClusterSelector>,
+
+    /// The namespaces in the selected clusters. The policy matches a payload that has an object in one of them, or a
+    /// cluster-scoped object. At most 256. By default, the policy matches every payload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 256), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "set"))]
+    pub namespaces: Vec<String>,
+
+    /// The names of the RolloutStrategy objects, one of which a rollout must reference in strategyRef. 1 to 32. By
+    /// default, any strategy is allowed, including an inline one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 32), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "set"))]
+    pub allowed_strategies: Vec<String>,
+
+    /// An analysis that every updated cluster must pass, in addition to that of the rollout. A rollout cannot remove or
+    /// change it, and a failure rolls back regardless of rollback.mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub analysis: Option<PolicyAnalysis>,
+
+    /// Whether an expedited run may skip anything on the selected clusters. Every matching policy must allow it.
+    /// Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_expedite: bool,
+
+    /// The times at which updates may start. If there are Allow windows, one of them must be active. No Deny window may
+    /// be active. At most 32. By default, updates may start at any time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub windows: Vec<DeploymentWindow>,
+}
+
+/// The analysis that a policy requires.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PolicyAnalysis {
+    /// The RolloutAnalysisTemplate objects to measure. 1 to 8.
+    #[schemars(length(min = 1, max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["templateName"]))]
+    pub templates: Vec<TemplateReference>,
+
+    /// The arguments of the templates. The arguments of a rollout do not apply to them. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub args: Vec<AnalysisArgument>,
+
+    /// The minimum time for which each updated cluster is measured, as seconds or a string such as 90s or 15m. Defaults
+    /// to 5m.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "duration_schema")]
+    pub min_duration: Option<Seconds>,
+}
+
+/// A recurring period (schedule and duration), or a single one (start, end or both).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DeploymentWindow {
+    /// Whether updates may start during the window (Allow) or not (Deny). Deny takes precedence.
+    pub kind: WindowKind,
+
+    /// The start times of a recurring window, as a cron expression with five fields, for example `0 9 * * 1-4`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 128))]
+    pub schedule: Option<String>,
+
+    /// The length of a recurring window, as seconds or a string such as 90m or 7h. At most 720h.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "duration_schema")]
+    pub duration: Option<Seconds>,
+
+    /// The IANA time zone of the schedule, for example Europe/Berlin. Defaults to UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: Option<String>,
+
+    /// The start of a single window, in RFC 3339 format. By default, the window has already started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<Time>,
+
+    /// The end of a single window, in RFC 3339 format. By default, the window never ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<Time>,
+
+    /// The reason for the window, which is shown to users whose rollouts wait. At most 256 characters.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 256))]
+    pub description: String,
+}
+
+/// Whether updates may start during a window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum WindowKind {
+    /// Updates may start only during an Allow window.
+    Allow,
+    /// No update starts.
+    #[default]
+    Deny,
+}
