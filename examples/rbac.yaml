@@ -10,7 +10,7 @@ rules:
   resources: [rolloutactions]
   verbs: [get, list, watch, create]
 - apiGroups: [rollout.example.com]
-  resources: [rolloutanalysistemplates]
+  resources: [rolloutanalysistemplates, rolloutpolicies]
   verbs: [get, list, watch]
 ---
 # What one team may do in the namespace shop of the member clusters.

@@ -89,11 +89,12 @@ fn crds_are_cluster_scoped_with_status_and_short_names() {
         ("MemberCluster", "mc"),
         ("RolloutAction", "ra"),
         ("RolloutAnalysisTemplate", "roat"),
+        ("RolloutPolicy", "ropol"),
         ("RolloutAssignment", "roas"),
     ];
     assert_eq!(
         found,
-        expected.map(|(kind, short)| (kind.to_owned(), short.to_owned(), kind != "RolloutAnalysisTemplate"))
+        expected.map(|(kind, short)| (kind.to_owned(), short.to_owned(), !matches!(short, "roat" | "ropol")))
     );
 }
 

@@ -52,6 +52,11 @@ pub(super) fn duration_schema(_: &mut SchemaGenerator) -> Schema {
     bounded_schema(0, MAX_DURATION_SECONDS)
 }
 
+/// Returns the schema of the length of a deployment window.
+pub(super) fn positive_duration_schema(_: &mut SchemaGenerator) -> Schema {
+    bounded_schema(1, MAX_DURATION_SECONDS)
+}
+
 /// Returns the schema of the time between measurements.
 pub(super) fn interval_schema(_: &mut SchemaGenerator) -> Schema {
     bounded_schema(5, 3600)

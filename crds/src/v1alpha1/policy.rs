@@ -5,8 +5,13 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::duration::duration_schema;
+use super::duration::{duration_schema, positive_duration_schema};
 use crate::{AnalysisArgument, ClusterSelector, Seconds, TemplateReference};
+
+/// The label that marks a policy as a freeze, with the value `true`.
+pub const FREEZE_LABEL: &str = "rollout.example.com/freeze";
+/// The annotation that names the user who created a freeze.
+pub const AUTHOR_ANNOTATION: &str = "rollout.example.com/author";
 
 /// The clusters and namespaces that a policy selects, and what it requires there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, CustomResource, Serialize, Deserialize, KubeSchema)]
@@ -28,8 +33,8 @@ pub struct RolloutPolicySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_selector: Option<ClusterSelector>,
 
-    /// The namespaces in the selected clusters. The policy matches a payload that has an object in one of them, or a
-    /// cluster-scoped object. At most 256. By default, the policy matches every payload.
+    /// The namespaces in the selected clusters. The policy matches a payload that changes or prunes an object in one of
+    /// them, or a cluster-scoped object. At most 256. By default, the policy matches every payload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 256), inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")), extend("x-kubernetes-list-type" = "set"))]
     pub namespaces: Vec<String>,
@@ -80,6 +85,12 @@ pub struct PolicyAnalysis {
 /// A recurring period (schedule and duration), or a single one (start, end or both).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.schedule) == has(self.duration)").message("schedule and duration must be set together").reason(Reason::FieldValueInvalid))]
+#[x_kube(validation = Rule::new("!has(self.schedule) || !(has(self.start) || has(self.end))").message("set either schedule and duration, or start and end").reason(Reason::FieldValueInvalid))]
+#[x_kube(validation = Rule::new("has(self.schedule) || !has(self.timeZone)").message("timeZone requires schedule; write start and end with an offset, such as 2027-12-24T00:00:00+01:00").reason(Reason::FieldValueInvalid))]
+#[x_kube(validation = Rule::new("!has(self.start) || !has(self.end) || self.start < self.end").message("end must be after start").reason(Reason::FieldValueInvalid))]
+#[x_kube(validation = Rule::new("!has(self.schedule) || self.schedule.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')").message("schedule must have five fields (minute, hour, day of month, month and day of week), such as 0 9 * * 1-4").reason(Reason::FieldValueInvalid))]
+#[x_kube(validation = Rule::new("!has(self.timeZone) || timestamp('2026-01-01T00:00:00Z').getHours(self.timeZone) >= 0").message("timeZone must be an IANA time zone, such as Europe/Berlin").reason(Reason::FieldValueInvalid))]
 pub struct DeploymentWindow {
     /// Whether updates may start during the window (Allow) or not (Deny). Deny takes precedence.
     pub kind: WindowKind,
@@ -89,9 +100,10 @@ pub struct DeploymentWindow {
     #[schemars(length(min = 1, max = 128))]
     pub schedule: Option<String>,
 
-    /// The length of a recurring window, as seconds or a string such as 90m or 7h. At most 720h.
+    /// The length of a recurring window, as seconds or a string such as 90m or 7h. 1s to 720h. This is elapsed time,
+    /// also across a daylight saving change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "duration_schema")]
+    #[schemars(schema_with = "positive_duration_schema")]
     pub duration: Option<Seconds>,
 
     /// The IANA time zone of the schedule, for example Europe/Berlin. Defaults to UTC.
@@ -101,10 +113,12 @@ pub struct DeploymentWindow {
 
     /// The start of a single window, in RFC 3339 format. By default, the window has already started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("maxLength" = 40))]
     pub start: Option<Time>,
 
     /// The end of a single window, in RFC 3339 format. By default, the window never ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("maxLength" = 40))]
     pub end: Option<Time>,
 
     /// The reason for the window, which is shown to users whose rollouts wait. At most 256 characters.

@@ -21,7 +21,8 @@ const AGENT: &str = "cluster-agent";
 const PLUGIN: &str = "kubectl-clusterrollout";
 const CHARTS: [&str; 2] = ["rollout-hub", "rollout-member"];
 /// The hub's CRDs.
-const HUB_CRDS: [&str; 4] = ["clusterscoperollouts", "memberclusters", "rolloutactions", "rolloutanalysistemplates"];
+const HUB_CRDS: [&str; 5] =
+    ["clusterscoperollouts", "memberclusters", "rolloutactions", "rolloutanalysistemplates", "rolloutpolicies"];
 
 /// Build release images and artifacts without a container engine.
 #[derive(Parser)]

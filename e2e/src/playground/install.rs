@@ -76,7 +76,9 @@ impl<'a> Installation<'a> {
         progress.line("hub: cluster is ready, chart installed");
         try_join_all(controllers.iter().map(|controller| controller.slot.wait_until_ready())).await?;
         hub.kubectl()
-            .wait_for_resources(&["clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates"])
+            .wait_for_resources(&[
+                "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates,rolloutpolicies",
+            ])
             .await?;
         let leader = self.fleet.leader().await?.id.unwrap_or_default();
         progress.line(format!("Controllers ready: {} (leader: {leader})", controllers.len()));

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::common::cluster;
 
-const KINDS: &str = "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates";
+const KINDS: &str = "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates,rolloutpolicies";
 
 /// Returns the specs of all objects, by kind and name.
 async fn specs(kubectl: &Kubectl) -> BTreeMap<String, Value> {
@@ -30,12 +30,16 @@ async fn objects_from_earlier_releases_stay_intact_and_writable() {
     let crds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crds/released");
     for release in std::fs::read_dir(crds).unwrap().map(|entry| entry.unwrap().path()) {
         let file = |name: &str| std::fs::read_to_string(release.join(name)).unwrap();
-        for name in
-            ["clusterscoperollouts.yaml", "memberclusters.yaml", "rolloutactions.yaml", "rolloutanalysistemplates.yaml"]
-        {
+        for name in [
+            "clusterscoperollouts.yaml",
+            "memberclusters.yaml",
+            "rolloutactions.yaml",
+            "rolloutanalysistemplates.yaml",
+            "rolloutpolicies.yaml",
+        ] {
             kubectl.apply_server_side(&file(name)).await.unwrap();
         }
-        kubectl.wait_for_resources(&["csro", "mc", "ra", "roat"]).await.unwrap();
+        kubectl.wait_for_resources(&["csro", "mc", "ra", "roat", "ropol"]).await.unwrap();
         kubectl.apply_server_side(&file("objects.yaml")).await.unwrap();
         let before = specs(&kubectl).await;
         assert!(before.len() > 20, "{} objects", before.len());

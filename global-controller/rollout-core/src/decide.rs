@@ -185,7 +185,7 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
     }
     let mut changed = BTreeSet::new();
     for (name, old, new) in members.changes_since(&before.members) {
-        match member_impact(state, desired, name, old, new) {
+        match member_impact(state, desired, &hub.policies, name, old, new) {
             Impact::None => {}
             Impact::Progress => drop(changed.insert(name.clone())),
             Impact::Plan => return None,

@@ -95,7 +95,8 @@ pub use model::templates::{AnalysisTemplate, AnalysisTemplates, Resolution, Temp
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, catch_up_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
-pub use planning::impact::{Impact, annotations_read, member_impact};
+pub use planning::impact::{Impact, annotations_read, involves_member, member_impact};
+pub use planning::policy::{Opening, PolicyBlock};
 pub use planning::selection::{MemberSelection, select_members};
 pub use preview::transitions::{ContentVersion, Transition, transitions};
 pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};

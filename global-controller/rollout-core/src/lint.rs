@@ -296,6 +296,11 @@ fn lint_assignments_with(decision: &Decision, inputs: &Inputs, latest_tally: Opt
     for campaign in [Some(latest), catch_up].into_iter().flatten() {
         let run = &campaign.run;
         let members = new_applies.iter().filter(|(number, _)| *number == run.number);
+        for (_, name) in members.clone() {
+            let block = inputs.policy_block(run, name, state.members.get(*name));
+            violations
+                .extend(block.map(|block| format!("{name} is assigned Apply despite a policy ({})", block.reason())));
+        }
         let stages: BTreeSet<usize> =
             members.map(|(_, name)| inputs.stage_of(run, name, state.members.get(*name))).collect();
         for stage in stages {

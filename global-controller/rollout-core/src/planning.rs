@@ -6,6 +6,7 @@ pub(crate) mod catch_up;
 pub(crate) mod claims;
 pub(crate) mod dependencies;
 pub(crate) mod impact;
+pub(crate) mod policy;
 mod queue;
 pub(crate) mod selection;
 pub(crate) mod stages;

@@ -118,7 +118,8 @@ impl RoundScheduler {
     /// Returns the rollouts whose gate may have opened, changed or closed, and those with a measurement due.
     fn affected_rollouts(&self, dirty: DirtySet) -> BTreeSet<String> {
         let mut uids = dirty.rollouts;
-        if dirty.everything {
+        // A member that a policy no longer blocks needs a preflight.
+        if dirty.everything || dirty.policies {
             uids.extend(self.measurer.caches.mirror.read().rollout_uids().cloned());
         }
         let now = clock::now_millis();

@@ -51,6 +51,8 @@ pub(crate) enum Notification {
         /// The rollout's name.
         name: String,
     },
+    /// A policy changed. A `ChangeTracker` finds the affected rollouts.
+    Policies,
     /// The alerts received from Alertmanagers changed. This affects rollouts with an alert gate.
     Alerts,
     /// The undelivered messages for webhooks and Slack changed.
@@ -140,6 +142,8 @@ pub(crate) struct DirtySet {
     pub claims: BTreeSet<Target>,
     /// Rollouts whose dependents are affected, by name.
     pub dependencies: BTreeSet<String>,
+    /// True if a policy changed.
+    pub policies: bool,
     /// True if the alerts received from Alertmanagers changed.
     pub alerts: bool,
     /// True if the undelivered messages for webhooks and Slack changed.
@@ -157,6 +161,7 @@ impl DirtySet {
             Notification::Workloads { member } => drop(self.workloads.insert(member)),
             Notification::Claims { target } => drop(self.claims.insert(target)),
             Notification::Dependency { name } => drop(self.dependencies.insert(name)),
+            Notification::Policies => self.policies = true,
             Notification::Alerts => self.alerts = true,
             Notification::Outbox => self.outbox = true,
             Notification::Leader => self.leader = true,

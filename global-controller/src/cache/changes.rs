@@ -3,7 +3,9 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use rollout_core::{DesiredState, Impact, Map, MemberInfo, RolloutState, annotations_read, member_impact};
+use rollout_core::{
+    DesiredState, Impact, Map, MemberInfo, Policies, RolloutState, annotations_read, involves_member, member_impact,
+};
 
 use super::Caches;
 use super::bus::DirtySet;
@@ -12,16 +14,18 @@ use super::bus::DirtySet;
 /// each rollout would cost more than reconciling them all.
 const MAX_CHECKED_CHANGES: usize = 256;
 
-/// Tracks the member facts that one subscriber has seen.
+/// Tracks the member facts and the policies that one subscriber has seen.
 #[derive(Default)]
 pub(crate) struct ChangeTracker {
     members: Map<MemberInfo>,
+    policies: Policies,
 }
 
 impl ChangeTracker {
     /// Returns the UIDs of the rollouts whose decisions or status may differ after the changes in `dirty`.
     pub fn affected_rollouts(&mut self, caches: &Caches, dirty: &DirtySet) -> BTreeSet<String> {
         let before = std::mem::replace(&mut self.members, caches.member_facts());
+        let policies_before = std::mem::replace(&mut self.policies, caches.hub.read().policies.current().clone());
         // Other tools may keep rewriting an annotation on all members.
         let read = LazyCell::new(|| {
             let mut keys = BTreeSet::new();
@@ -46,14 +50,33 @@ impl ChangeTracker {
         }
         if !changes.is_empty() {
             visit_rollouts(caches, |uid, state, desired| {
-                if changes
-                    .iter()
-                    .any(|(name, old, new)| member_impact(state, desired, name, *old, *new) != Impact::None)
-                {
+                if changes.iter().any(|(name, old, new)| {
+                    member_impact(state, desired, &self.policies, name, *old, *new) != Impact::None
+                }) {
                     uids.insert(uid);
                 }
             });
         }
+        if policies_before != self.policies {
+            uids.extend(self.affected_by_policies(caches, &policies_before));
+        }
+        uids
+    }
+
+    /// Returns the rollouts that match the old or the new version of a changed policy.
+    fn affected_by_policies(&self, caches: &Caches, before: &Policies) -> Vec<String> {
+        let (old, new) = (&before.0, &self.policies.0);
+        let added = new.iter().filter(|policy| !old.contains(policy));
+        let changed: Policies = old.iter().filter(|policy| !new.contains(policy)).chain(added).cloned().collect();
+        let selected = self.members.filtered(|name, info| changed.0.iter().any(|one| one.selects(name, &info.labels)));
+        let mut uids = Vec::new();
+        visit_rollouts(caches, |uid, state, desired| {
+            if !changed.relevant_to(state, desired).is_empty()
+                && selected.iter().any(|(name, info)| involves_member(state, desired, name, info))
+            {
+                uids.push(uid);
+            }
+        });
         uids
     }
 

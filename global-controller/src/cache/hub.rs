@@ -1,4 +1,4 @@
-//! In-memory cache of the hub's rollouts, members, actions and analysis templates.
+//! In-memory cache of the hub's rollouts, members, actions, analysis templates and policies.
 
 pub(crate) mod actions;
 pub(super) mod annotations;
@@ -6,6 +6,7 @@ pub(crate) mod artifacts;
 mod dependencies;
 mod kinds;
 mod list_reader;
+pub(crate) mod policies;
 pub(crate) mod raw_object;
 mod revocations;
 pub(crate) mod rollout;
@@ -13,6 +14,7 @@ pub(crate) mod shared;
 pub(crate) mod templates;
 mod validation;
 mod watch;
+mod windows;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +50,7 @@ pub(crate) struct HubCache {
     deletions: BTreeMap<String, Instant>,
     actions: ActionIndex,
     pub templates: templates::TemplateIndex,
+    pub policies: policies::PolicyIndex,
     /// The sizes of the objects of all kinds that are not small, by UID.
     large_objects: BTreeMap<String, ObjectSize>,
     /// The observed changes to members that revoke their certificates.
@@ -56,6 +59,7 @@ pub(crate) struct HubCache {
     members_contact: ContactTimes,
     actions_contact: ContactTimes,
     templates_contact: ContactTimes,
+    policies_contact: ContactTimes,
     /// The time at which this replica last became the leader.
     term_started_at: Option<Instant>,
 }
@@ -70,12 +74,24 @@ pub(crate) struct ContactTimes {
 }
 
 impl HubCache {
-    fn contact_times(&self) -> [ContactTimes; 4] {
-        [self.rollouts_contact, self.members_contact, self.actions_contact, self.templates_contact]
+    fn contact_times(&self) -> [ContactTimes; 5] {
+        [
+            self.rollouts_contact,
+            self.members_contact,
+            self.actions_contact,
+            self.templates_contact,
+            self.policies_contact,
+        ]
     }
 
     fn set_contact_times(&mut self, contact: ContactTimes) {
-        [self.rollouts_contact, self.members_contact, self.actions_contact, self.templates_contact] = [contact; 4];
+        [
+            self.rollouts_contact,
+            self.members_contact,
+            self.actions_contact,
+            self.templates_contact,
+            self.policies_contact,
+        ] = [contact; 5];
     }
 
     /// Returns true if every kind was fully listed at least once.
@@ -215,6 +231,7 @@ mod tests {
             members_contact: contact,
             actions_contact: contact,
             templates_contact: contact,
+            policies_contact: contact,
             ..HubCache::default()
         }
     }
@@ -256,6 +273,8 @@ mod tests {
         assert!(!cache.is_fresh(at(11)), "the missing list may contain an abort");
         cache.actions_contact = ContactTimes { last_listed: Some(at(11)), last_seen: Some(at(11)) };
         cache.templates_contact = cache.actions_contact;
+        assert!(!cache.is_fresh(at(11)), "the missing list may contain a freeze");
+        cache.policies_contact = cache.actions_contact;
         assert!(cache.is_fresh(at(12)));
     }
 }

@@ -58,9 +58,14 @@ impl Caches {
 
     /// Returns a snapshot of a rollout as if `object` were on the hub.
     pub fn snapshot_with(&self, uid: &str, object: Option<&HubRollout>, members: &Map<MemberInfo>) -> Snapshot {
-        let (mut actions, hub_fresh, finalizer_removed) = {
+        let (mut actions, hub_fresh, finalizer_removed, policies) = {
             let hub = self.hub.read();
-            (hub.actions().pending(uid), hub.is_fresh(Instant::now()), hub.was_deleted(uid))
+            (
+                hub.actions().pending(uid),
+                hub.is_fresh(Instant::now()),
+                hub.was_deleted(uid),
+                hub.policies.current().clone(),
+            )
         };
         let gates = Arc::clone(&self.settings.get().gates);
         let desired =
@@ -112,7 +117,7 @@ impl Caches {
                 scopes,
                 member: hub_member,
                 dependencies,
-                policies: rollout_core::Policies::default(),
+                policies: policies.relevant_to(&state, &desired),
             },
             recovery: mirror.recovery.map(|recovery| {
                 let (status, is_current) = hub_status(object);

@@ -73,7 +73,7 @@ impl Recorder {
             && inputs.recovery.as_ref().is_none_or(|recovery| recovery.assignments.is_empty());
         let relevant = self.pending.insert(match previous {
             Some((previous, _)) if has_same_members && previous.desired == inputs.desired => {
-                Inputs { members: previous.members.clone(), ..inputs.clone() }
+                Inputs { members: previous.members.clone(), ..inputs.clone() }.with_current_windows(before)
             }
             _ => inputs.relevant_to(before),
         });

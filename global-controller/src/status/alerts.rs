@@ -117,7 +117,7 @@ impl Notifier {
                 refresh_at = now + self.caches.settings.get().alerts.resend;
             }
             self.sync_receivers();
-            if self.cache.update(&self.caches, &dirty, refresh) || dirty.everything || refresh {
+            if self.cache.update(&self.caches, &dirty, refresh) || dirty.everything || dirty.policies || refresh {
                 self.publish_batch();
             }
         }

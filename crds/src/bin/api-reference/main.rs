@@ -2,7 +2,9 @@
 
 use std::error::Error;
 
-use crds::{ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAnalysisTemplate, RolloutAssignment};
+use crds::{
+    ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAnalysisTemplate, RolloutAssignment, RolloutPolicy,
+};
 use serde_json::Value;
 
 /// One example per kind, in the order of [`crds::custom_resource_definitions`].
@@ -24,13 +26,14 @@ const CONSTRAINTS: [(&str, &str); 10] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     let examples: Vec<&str> = EXAMPLES.split("---\n").collect();
-    let [rollout, member, action, template, assignment] = examples[..] else {
-        return Err("expected five examples".into());
+    let [rollout, member, action, template, policy, assignment] = examples[..] else {
+        return Err("expected one example per kind".into());
     };
     crds::yaml::from_str::<ClusterScopeRollout>(rollout)?;
     crds::yaml::from_str::<MemberCluster>(member)?;
     crds::yaml::from_str::<RolloutAction>(action)?;
     crds::yaml::from_str::<RolloutAnalysisTemplate>(template)?;
+    crds::yaml::from_str::<RolloutPolicy>(policy)?;
     crds::yaml::from_str::<RolloutAssignment>(assignment)?;
 
     println!(

@@ -117,6 +117,12 @@ impl<'a> Preflight<'a> {
         let is_allowed = !rollout.paused && missing_source_in_run(self.run, rollout, &self.inputs.gates).is_none();
         let Some(campaign) = state.latest.as_ref().filter(|_| is_allowed) else { return };
         let (tally, now) = (Tally::of(campaign, &state.members, self.inputs), self.inputs.now);
+        // An observed member needs a new preflight when its window opens, and nothing is written at that time.
+        if let Some(at) =
+            tally.groups.next_due().filter(|at| *at > now && tally.count(MemberCategory::WindowClosed) > 0)
+        {
+            due.wake_at(at);
+        }
         let concurrency = self.run.stage().concurrency_limit;
         // A run that waits for something else does not repeat its preflights.
         let can_update = tally.can_update(self.run, self.run.stage_index) && !tally.blocks_progress(self.run);

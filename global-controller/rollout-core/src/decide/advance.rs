@@ -60,14 +60,14 @@ fn move_to_next_stage(draft: &mut Draft<'_>) -> bool {
 /// Ends the current phase if possible, and returns whether it did.
 ///
 /// Every member must be healthy, except for failed members within the budget that are no longer rolling back,
-/// unreachable members within their own budget, and cordoned members.
+/// unreachable members within their own budget, cordoned members, and members of earlier stages that a policy blocks.
 fn try_end_phase(draft: &mut Draft<'_>) -> bool {
     let Some(run) = draft.active_run().filter(|run| run.empty_stage().is_none()).cloned() else { return false };
     let started = draft.state.started_members().len();
     let Some(tally) = draft.tally(CampaignKind::Latest) else { return false };
-    let (healthy_count, unreachable, cordoned) =
-        (tally.evidence(&run), tally.unreachable_count(), tally.count(MemberCategory::Cordoned));
-    let accounted_for = tally.count(MemberCategory::Healthy) + tally.rollback_count() + unreachable + cordoned;
+    let (healthy_count, unreachable) = (tally.evidence(&run), tally.unreachable_count());
+    let deferred = tally.count(MemberCategory::Cordoned) + tally.deferred_by_policy(&run);
+    let accounted_for = tally.count(MemberCategory::Healthy) + tally.rollback_count() + unreachable + deferred;
     let is_empty = run.stage().members == 0 && !run.restoring;
     // An `approvalBefore` precedes the evidence, and the revision of an extending run is already accepted.
     let has_evidence = healthy_count > 0 || if is_empty { run.extending } else { run.step_number() == 0 };
@@ -77,7 +77,7 @@ fn try_end_phase(draft: &mut Draft<'_>) -> bool {
     let settings = &draft.inputs.gates;
     let Some(run) = draft.active_run_mut().filter(|run| unreachable <= run.limits.unreachable) else { return false };
     let is_timer_only = settings.mode_without_gate(run) == GateMode::TimerOnly;
-    run.cordoned_peak = run.cordoned_peak.max(cordoned);
+    run.cordoned_peak = run.cordoned_peak.max(deferred);
     let (is_last_step, pause_seconds, phase) = (run.is_past_steps(), run.pause_seconds(), run.phase.clone());
     let gate = GateEvaluation::of(&draft.state, draft.inputs);
     if gate.as_ref().is_some_and(|gate| gate.failure().is_some()) {

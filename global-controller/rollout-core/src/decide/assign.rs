@@ -91,6 +91,10 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
         if !needs_observe || lacks_variable(run, name, record, draft.inputs) {
             continue;
         }
+        // The wait can last for days, in which `Observe` would stop drift repair.
+        if draft.inputs.policy_block(run, name, record).is_some() {
+            continue;
+        }
         let is_unchanged = record.is_none_or(|record| {
             record.updated == UpdateStatus::No || (record.inherited.is_some() && record.assigned_at == 0)
         });
@@ -226,7 +230,14 @@ fn desired_policy(
         // It is unknown which assignment an unreachable member has received, so its policy is left unchanged until it
         // is reachable again.
         MemberPhase::Applying { .. } if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
-            Some((Intent::Apply, run.apply_policy()))
+            let mut policy = run.apply_policy();
+            // Forcing a conflict would start an update that the member has rejected so far.
+            if policy.on_conflict != record.policy.on_conflict
+                && draft.inputs.policy_block(run, name, Some(record)).is_some()
+            {
+                policy.on_conflict = record.policy.on_conflict;
+            }
+            Some((Intent::Apply, policy))
         }
         MemberPhase::Observing if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
             Some((Intent::Observe, run.observe_policy()))

@@ -49,7 +49,9 @@ fn restart_step(draft: &mut Draft<'_>, rollout: &Rollout) {
     if run.restoring {
         // No member that ran the revision before is left, so the others need the steps.
         let payload = Payload { revision: run.revision.clone(), content: run.payload.clone() };
+        let pruned_namespaces = std::mem::take(&mut run.pruned_namespaces);
         *run = start::new_run(run.number, rollout, &payload, &inputs.gates, run.started_at);
+        run.pruned_namespaces = pruned_namespaces;
     } else if run.is_past_steps() || run.step == 0 {
         let was_approved = run.strategy.has_approval_before();
         run.enter_stage(run.stage_index);

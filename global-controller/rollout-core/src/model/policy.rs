@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{ClusterSelector, Content, Payload};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Problem};
+use crate::{Millis, Problem, Run};
 
 /// A parsed `RolloutPolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +25,9 @@ pub struct Policy {
     /// The periods in which no update starts, in ascending order and without overlaps. The driver computes them from the
     /// windows, because the core has no calendar.
     pub closed: Vec<ClosedPeriod>,
+    /// The time up to which `closed` is complete, if the policy has recurring windows. No update starts from then on, so
+    /// the driver extends the periods long before.
+    pub horizon: Option<Millis>,
     /// The user who created the policy, if it is a freeze. Empty if the user is unknown.
     pub frozen_by: Option<String>,
     /// Why the policy cannot be read. It then blocks the updates of every member that it selects.
@@ -36,9 +39,10 @@ pub struct Policy {
 pub struct ClosedPeriod {
     /// The first instant of the period.
     pub start: Millis,
-    /// The first instant after the period, or `Millis::MAX` if none is known.
+    /// The first instant after the period, or `Millis::MAX` if it never ends.
     pub end: Millis,
     /// The description of the Deny window, if any.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
 }
 
@@ -52,16 +56,41 @@ impl Policy {
         self.selector.as_ref().is_none_or(|selector| selector.selects(member, labels))
     }
 
-    /// Returns whether a payload has an object in one of the policy's namespaces. A cluster-scoped object, and an object
-    /// on the hub that represents the member, can affect any namespace.
-    pub fn covers(&self, payload: &Payload) -> bool {
-        let is_covered = |namespace: &String| namespace.is_empty() || self.namespaces.contains(namespace);
-        self.namespaces.is_empty()
-            || match &payload.content {
-                Content::Images(workload) => is_covered(&workload.namespace),
-                Content::Fields(fields) => payload.is_on_hub() || is_covered(&fields.object.namespace),
-                Content::Manifests(manifests) => manifests.objects.iter().any(|object| is_covered(&object.namespace)),
-            }
+    /// Returns whether the policy covers one of the namespaces. The empty namespace stands for all of them.
+    pub(crate) fn covers<'a>(&self, mut namespaces: impl Iterator<Item = &'a str>) -> bool {
+        self.namespaces.is_empty() || namespaces.any(|name| name.is_empty() || self.namespaces.contains(name))
+    }
+
+    /// Returns whether a run changes or prunes an object in the policy's namespaces.
+    pub fn covers_run(&self, run: &Run) -> bool {
+        self.covers(run.affected_namespaces())
+    }
+
+    /// Returns the closed period that contains `time`, or else the next one.
+    fn period_from(&self, time: Millis) -> Option<&ClosedPeriod> {
+        self.closed.get(self.closed.partition_point(|period| period.end <= time))
+    }
+
+    /// Returns the closed period that contains `time`.
+    pub fn period_at(&self, time: Millis) -> Option<&ClosedPeriod> {
+        self.period_from(time).filter(|period| period.start <= time)
+    }
+
+    /// Returns whether the windows let no update start at `time`, or are not known that far ahead.
+    pub fn is_closed_at(&self, time: Millis) -> bool {
+        self.period_at(time).is_some() || self.horizon.is_some_and(|horizon| horizon <= time)
+    }
+
+    /// Returns the first time after `time` at which a closed period starts or ends.
+    pub(crate) fn next_edge(&self, time: Millis) -> Option<Millis> {
+        let edges = self.period_from(time).into_iter().flat_map(|period| [period.start, period.end]);
+        edges.chain(self.horizon).filter(|edge| *edge > time && *edge < Millis::MAX).min()
+    }
+}
+
+impl FromIterator<Arc<Policy>> for Policies {
+    fn from_iter<I: IntoIterator<Item = Arc<Policy>>>(policies: I) -> Self {
+        Self(Arc::new(policies.into_iter().collect()))
     }
 }
 
@@ -71,13 +100,47 @@ impl Policies {
         self.0.is_empty()
     }
 
-    /// Returns the policies that apply when `payload` is assigned to a member.
+    /// Returns the policies that apply when a run updates a member.
     pub fn matching<'a>(
         &'a self,
-        payload: &'a Payload,
+        run: &'a Run,
         member: &'a str,
         labels: &'a BTreeMap<String, String>,
-    ) -> impl Iterator<Item = &'a Policy> + Clone {
-        self.0.iter().map(AsRef::as_ref).filter(move |policy| policy.selects(member, labels) && policy.covers(payload))
+    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+        self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))
     }
+
+    /// Returns the policies with only the closed period that a decision at `time` reads, for recording. The others only
+    /// tell users when a window opens.
+    #[must_use]
+    pub fn as_of(&self, time: Millis) -> Self {
+        let trim = |policy: &Arc<Policy>| {
+            if policy.closed.len() <= 1 {
+                return Arc::clone(policy);
+            }
+            let closed = policy.period_from(time).into_iter().cloned().collect();
+            Arc::new(Policy { closed, ..Policy::clone(policy) })
+        };
+        self.0.iter().map(trim).collect()
+    }
+}
+
+impl Run {
+    /// Returns the namespaces in which the run changes or prunes objects, as in [`namespaces_of`].
+    pub(crate) fn affected_namespaces(&self) -> impl Iterator<Item = &str> {
+        namespaces_of(&self.payload).chain(self.pruned_namespaces.iter().map(String::as_str))
+    }
+}
+
+/// Returns the namespace of each object in a payload. It is empty for a cluster-scoped object and for an object on the
+/// hub that represents the member, because those can affect any namespace.
+pub(crate) fn namespaces_of(payload: &Payload) -> impl Iterator<Item = &str> {
+    let single = match &payload.content {
+        Content::Images(workload) => Some(workload.namespace.as_str()),
+        Content::Fields(_) if payload.is_on_hub() => Some(""),
+        Content::Fields(fields) => Some(fields.object.namespace.as_str()),
+        Content::Manifests(_) => None,
+    };
+    let objects = payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
+    single.into_iter().chain(objects.map(|object| object.namespace.as_str()))
 }

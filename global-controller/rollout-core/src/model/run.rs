@@ -1,7 +1,7 @@
 //! A run is one attempt to bring the fleet to a revision. It is stored as one flat record.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{OnDrift, Revision};
@@ -76,12 +76,18 @@ pub struct Run {
     /// The gate and its timestamps.
     #[serde(flatten)]
     pub gating: GateProgress,
-    /// The largest number of cordoned members that a step has skipped.
+    /// The largest number of members that a step has skipped because of a cordon or a policy.
     pub cordoned_peak: usize,
     /// Whether the run confirms the accepted revision after a revert, without steps, gates or rollbacks (rule 52). After
     /// the run has succeeded, this stays set until the other members have caught up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
+    /// Whether the run is the catch-up after a rollback of a successful run (rule 57).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completes_rollback: bool,
+    /// The namespaces that the payload lacks, and in which members may have objects of an earlier revision (rule 73).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub pruned_namespaces: BTreeSet<String>,
     /// Whether the revision is the previous state of every member that the run inherited (rule 51).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reverts_inherited: bool,
@@ -338,6 +344,8 @@ impl Run {
             gating: GateProgress::default(),
             cordoned_peak: 0,
             restoring: false,
+            completes_rollback: false,
+            pruned_namespaces: BTreeSet::new(),
             reverts_inherited: false,
             orphaned_clusters: BTreeMap::new(),
             rollback_check: RollbackCheck::Pending,

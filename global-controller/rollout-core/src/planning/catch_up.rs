@@ -33,6 +33,8 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
         step: latest.strategy.steps.len(),
         phase: RunPhase::Succeeded,
         changed_members: true,
+        completes_rollback: latest.failure.after_success,
+        pruned_namespaces: latest.pruned_namespaces.clone(),
         // The latest run failed, so drift is only reported once a member has converged (rule 22).
         strategy: Strategy { on_drift: OnDrift::Report, on_conflict: OnConflict::Reject, ..latest.strategy.clone() },
         ..Run::new(successful_run.number, payload, successful_run.started_at)

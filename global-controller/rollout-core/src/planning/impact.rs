@@ -6,7 +6,7 @@ use crds::{ClusterSelector, Payload};
 
 use crate::gate::Analysis;
 use crate::model::variables::{Part, template_parts};
-use crate::{DesiredState, MemberInfo, Pipeline, Rollout, RolloutState, Run};
+use crate::{DesiredState, MemberInfo, Pipeline, Policies, Rollout, RolloutState, Run};
 
 /// What a change to a member can change in a rollout, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,11 +26,18 @@ pub enum Impact {
 pub fn member_impact(
     state: &RolloutState,
     desired: &DesiredState,
+    policies: &Policies,
     name: &str,
     before: Option<&MemberInfo>,
     after: Option<&MemberInfo>,
 ) -> Impact {
+    let changes_policies = |before: &MemberInfo, after: &MemberInfo| {
+        let changed =
+            policies.0.iter().filter(|one| one.selects(name, &before.labels) != one.selects(name, &after.labels));
+        before.labels != after.labels && !changed.cloned().collect::<Policies>().relevant_to(state, desired).is_empty()
+    };
     let impact = match (before, after) {
+        (Some(before), Some(after)) if changes_policies(before, after) => Impact::Plan,
         (Some(before), Some(after)) => impact_if_involved(state, desired, before, after),
         // An alert gate checks whether an alert names any member.
         _ if state.watches_alerts() => return Impact::Plan,
@@ -46,6 +53,11 @@ pub fn member_impact(
                 .any(|campaign| campaign.members.iter().any(|planned| planned == name))
     };
     if impact != Impact::None && is_involved() { impact } else { Impact::None }
+}
+
+/// Returns whether a rollout selects a member or has a record of it, so that the member's policies can affect it.
+pub fn involves_member(state: &RolloutState, desired: &DesiredState, name: &str, info: &MemberInfo) -> bool {
+    state.members.contains_key(name) || concerns_member(state, desired, name, info)
 }
 
 /// Returns whether the rollout reads a member even if it has neither planned nor assigned it.

@@ -64,6 +64,10 @@ pub(crate) enum MemberCategory {
     AgentTooOld,
     /// The member is reachable but was not assigned the revision because a variable has no usable value for it.
     VariableUnresolved,
+    /// The member is reachable, and waits for a deployment window or the end of a freeze. No deadline applies.
+    WindowClosed,
+    /// The member is reachable, and a policy blocks its update until the policy or the rollout is corrected.
+    PolicyHeld,
     /// A new leader has not received a heartbeat from the member yet.
     AwaitingHeartbeat,
 }
@@ -99,6 +103,7 @@ pub(crate) struct StageCounts {
     pub healthy: usize,
     pub ready: usize,
     pub failed: usize,
+    pub blocked_by_policy: usize,
 }
 
 impl StageCounts {
@@ -109,6 +114,10 @@ impl StageCounts {
             (&mut self.updating, flags.updating),
             (&mut self.unreachable_updating, flags.unreachable_updating),
             (&mut self.healthy, flags.category == Some(MemberCategory::Healthy)),
+            (
+                &mut self.blocked_by_policy,
+                matches!(flags.category, Some(MemberCategory::WindowClosed | MemberCategory::PolicyHeld)),
+            ),
             (&mut self.ready, flags.category == Some(MemberCategory::Ready)),
             (
                 &mut self.failed,
@@ -139,6 +148,8 @@ struct TallyKey {
     number: i64,
     is_finished: bool,
     has_succeeded: bool,
+    /// The user who expedited the run, while it is progressing.
+    expedited_by: Option<String>,
     rules: FailureRules,
     leading_since: Millis,
 }
@@ -149,6 +160,7 @@ impl TallyKey {
             number: run.number,
             is_finished: run.is_finished(),
             has_succeeded: run.phase == RunPhase::Succeeded,
+            expedited_by: run.expedited_by.clone().filter(|_| run.is_progressing()),
             rules: run.strategy.failure_rules,
             leading_since: inputs.leading_since,
         }
@@ -191,7 +203,8 @@ impl Tally {
     fn update_member(&mut self, position: usize, name: &str, run: &Run, records: &Map<MemberRecord>, inputs: &Inputs) {
         let default_record = MemberRecord::new(run.number);
         let (category, flags, due) = categorize_member(run, name, records.get(name).unwrap_or(&default_record), inputs);
-        self.groups.set(position, Some(category), due);
+        let (category, edge) = apply_policies(category, run, name, records.get(name), inputs);
+        self.groups.set(position, Some(category), due.into_iter().chain(edge).min());
         let flags =
             CounterFlags { stage: inputs.stage_of(run, name, records.get(name)), category: Some(category), ..flags };
         let Some(before) = self.member_flags.get_mut(position).map(|stored| std::mem::replace(stored, flags)) else {
@@ -279,6 +292,13 @@ impl Tally {
     /// Returns the number of unreachable members. A step proceeds without them if they fit within `maxUnreachable`.
     pub fn unreachable_count(&self) -> usize {
         self.count(MemberCategory::UnreachableAssigned) + self.count(MemberCategory::UnreachableUnassigned)
+    }
+
+    /// Returns the number of members outside the current stage that a policy blocks. They are catching up, so a step
+    /// proceeds without them.
+    pub fn deferred_by_policy(&self, run: &Run) -> usize {
+        self.count(MemberCategory::WindowClosed) + self.count(MemberCategory::PolicyHeld)
+            - self.stage(run.stage_index).blocked_by_policy
     }
 
     /// Returns how many more members of a stage may be assigned the revision.
@@ -412,6 +432,26 @@ fn categorize_member(
         _ => MemberCategory::NotRequested,
     };
     (category, flags, due)
+}
+
+/// Returns a member's category under its policies, and the next time at which one of their windows opens or closes.
+fn apply_policies(
+    category: MemberCategory,
+    run: &Run,
+    name: &str,
+    record: Option<&MemberRecord>,
+    inputs: &Inputs,
+) -> (MemberCategory, Option<Millis>) {
+    if inputs.hub.policies.is_empty() || record.is_some_and(|record| !run.phase_of(record).is_pending()) {
+        return (category, None);
+    }
+    let is_next = matches!(category, MemberCategory::NotRequested | MemberCategory::Observing | MemberCategory::Ready);
+    let category = match is_next.then(|| inputs.policy_block(run, name, record)).flatten() {
+        Some(block) if block.is_hold() => MemberCategory::PolicyHeld,
+        Some(_) => MemberCategory::WindowClosed,
+        None => category,
+    };
+    (category, inputs.next_policy_edge(run, name))
 }
 
 /// Returns whether a member waits for the value of a variable. A member that failed in the run only rolls back.

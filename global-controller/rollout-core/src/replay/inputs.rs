@@ -67,7 +67,14 @@ impl Inputs {
         let annotated = members.iter().filter(|(_, info)| info.annotations.keys().any(|key| !keys.contains(key)));
         let mut relevant = Self { members: members.clone(), ..self.clone() };
         relevant.members.extend(annotated.map(|(name, info)| (name.clone(), info.with_annotations(&keys))));
-        relevant
+        relevant.with_current_windows(state)
+    }
+
+    /// Returns the inputs without the closed periods that a decision on `state` does not read.
+    #[must_use]
+    pub fn with_current_windows(mut self, state: &RolloutState) -> Self {
+        self.hub.policies = self.hub.policies.as_of(self.now.max(state.header.decided_at));
+        self
     }
 
     /// Applies the input changes that result from committing `commands`. New assignments get `fence` as their

@@ -14,7 +14,9 @@ use crate::planning::claims::ClaimAvailability;
 use crate::progress::rollback::{RollbackCategory, members_without_known_good};
 use crate::progress::tally::MemberCategory;
 use crate::status::waiting::NO_REPORT_YET;
-use crate::{MAX_CLUSTERS_IN_STATUS, MemberProblem, MemberSelection, Run, RunPhase, ShortList, select_members};
+use crate::{
+    MAX_CLUSTERS_IN_STATUS, MemberProblem, MemberSelection, Run, RunPhase, ShortList, WaitingOn, select_members,
+};
 
 /// The maximum length of a member's message, as set by the schema.
 const MAX_CLUSTER_MESSAGE_CHARS: usize = 512;
@@ -54,6 +56,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         "Cordoned; update deferred until the cluster is uncordoned",
     );
     add_unresolved_members(view, &mut list);
+    add_blocked_by_policy(view, MemberCategory::PolicyHeld, &mut list);
     list.add_all(
         &names_in_both_campaigns(view, MemberCategory::AgentTooOld),
         "AgentTooOld",
@@ -86,6 +89,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         "No heartbeat received by the current leader yet",
     );
     add_unobserved_members(view, &mut list);
+    add_blocked_by_policy(view, MemberCategory::WindowClosed, &mut list);
     for name in view.partial_members() {
         list.add(name, "Partial", &partial_message(view, name));
     }
@@ -187,6 +191,20 @@ fn add_members_of_skipped_stages(view: &StatusView<'_>, list: &mut ClusterList) 
                     stage.name
                 );
                 list.add(name, "StageNotReached", &text);
+            }
+        }
+    }
+}
+
+fn add_blocked_by_policy(view: &StatusView<'_>, category: MemberCategory, list: &mut ClusterList) {
+    for kind in [CampaignKind::Latest, CampaignKind::CatchUp] {
+        let Some(campaign) = view.state().campaign(kind).filter(|campaign| !campaign.run.is_failed_or_aborted()) else {
+            continue;
+        };
+        for name in &view.rollout_view.names(kind, category).first {
+            if let Some(waiting) = WaitingOn::for_policies(&campaign.run, [name], &view.state().members, view.inputs())
+            {
+                list.add(name, waiting.reason(), &waiting.message(view.name()));
             }
         }
     }

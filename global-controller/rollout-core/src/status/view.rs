@@ -19,7 +19,8 @@ pub(crate) struct RolloutView<'a> {
     latest: OnceCell<Option<Tally>>,
     catch_up: OnceCell<Option<Tally>>,
     rollback_progress: OnceCell<RollbackProgress>,
-    is_for_decision: bool,
+    /// Whether the view is for a decision, which uses only the messages of holds.
+    pub is_for_decision: bool,
     /// Whether the plan is known to have exactly the selected members, with all their claims.
     pub is_plan_current: bool,
 }

@@ -4,6 +4,7 @@
 //! the only place that formats it.
 
 mod messages;
+pub(crate) mod policy;
 mod problems;
 pub(crate) mod select;
 
@@ -12,8 +13,8 @@ use std::collections::BTreeMap;
 use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 use crate::{
-    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Problem, ProblemScope, Run, ShortList,
-    TemplateProblem,
+    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem, ProblemScope,
+    Run, ShortList, TemplateProblem,
 };
 
 pub(crate) use select::catch_up_hold;
@@ -267,6 +268,17 @@ pub enum WaitingOn {
         /// The explanation and the next step for the first member.
         text: String,
     },
+    /// A policy keeps the next members from being updated.
+    Policy {
+        /// The names of the members that wait for the same reason and until the same time.
+        members: ShortList<String>,
+        /// The reason.
+        block: PolicyBlock,
+        /// The description of the active Deny window. May be empty.
+        description: String,
+        /// When the windows of all policies of these members are open.
+        opening: Opening,
+    },
     /// Some agents are too old for the payload.
     AgentTooOld {
         /// The names of the members.
@@ -435,6 +447,7 @@ impl WaitingOn {
             Self::CatchUpHeld { .. } | Self::EarlierCatchUpHeld { .. } => "CatchUpHeld",
             Self::Cordoned { .. } => "Cordoned",
             Self::ClusterMismatch { .. } => "ClusterMismatch",
+            Self::Policy { block, .. } => block.reason(),
             Self::AgentTooOld { .. } => "AgentTooOld",
             Self::Deferred { .. } => "Deferred",
             Self::Heartbeat { .. } => "Heartbeat",
@@ -479,6 +492,7 @@ impl WaitingOn {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
             Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
+            Self::Policy { opening, .. } => opening.time(),
             _ => None,
         }
     }
@@ -519,6 +533,7 @@ impl WaitingOn {
             | Self::DegradedAfterSuccess { .. }
             | Self::GateUnconfigured => true,
             Self::Dependency(wait) => wait.is_hold(),
+            Self::Policy { block, .. } => block.is_hold(),
             Self::Gate { is_hold, .. } => *is_hold,
             Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }

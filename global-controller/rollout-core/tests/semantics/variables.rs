@@ -137,7 +137,14 @@ fn rule_66_unread_annotations_cause_no_work_and_are_not_recorded() {
     for (key, is_read) in [("heartbeat", false), ("site", true)] {
         sim.members.get_mut("m01").unwrap().annotations.insert(key.to_owned(), "new".to_owned());
         let inputs = sim.inputs();
-        let impact = member_impact(&sim.state, &inputs.desired, "m01", Some(&before), sim.members.get("m01"));
+        let impact = member_impact(
+            &sim.state,
+            &inputs.desired,
+            &inputs.hub.policies,
+            "m01",
+            Some(&before),
+            sim.members.get("m01"),
+        );
         assert_eq!(impact != Impact::None, is_read);
         assert_eq!(inputs.relevant_to(&sim.state).members["m01"].annotations.contains_key(key), is_read);
     }

@@ -1,7 +1,7 @@
 //! Simulates a hub that is restored from an older backup.
 
 use crds::Scopes;
-use rollout_core::{Dependencies, HubInfo, HubMember, HubRestore, Millis, SpecHash, detect_hub_restore};
+use rollout_core::{Dependencies, HubInfo, HubMember, HubRestore, Millis, Policies, SpecHash, detect_hub_restore};
 
 use super::{Simulation, Spec};
 
@@ -20,12 +20,15 @@ pub struct Hub {
     pub member: Option<HubMember>,
     /// The state of the rollouts in `dependsOn`.
     pub dependencies: Dependencies,
+    pub policies: Policies,
 }
 
 impl Hub {
     pub fn facts(&self) -> HubInfo {
-        let Self { spec, gone, finalizer_released, replaced, accepted, restored, member, dependencies } = self;
+        let Self { spec, gone, finalizer_released, replaced, accepted, restored, member, dependencies, policies } =
+            self;
         HubInfo {
+            policies: policies.clone(),
             dependencies: dependencies.clone(),
             spec: (!gone).then(|| spec.clone()),
             finalizer_removed: *finalizer_released,

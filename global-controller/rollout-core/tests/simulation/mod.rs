@@ -12,6 +12,7 @@ mod check;
 pub mod claims;
 pub mod hub;
 pub mod metrics;
+pub mod policies;
 mod recovery;
 mod render;
 mod replay;
@@ -273,10 +274,12 @@ impl Simulation {
     }
 
     pub fn inputs(&self) -> Inputs {
+        let (desired, mut hub) = (self.desired(), self.hub.facts());
+        hub.policies = hub.policies.relevant_to(&self.state, &desired);
         Inputs {
             batch_size: self.batch_size,
             now: self.now,
-            desired: self.desired(),
+            desired,
             members: self.members.clone(),
             assignments: self
                 .assignments
@@ -291,7 +294,7 @@ impl Simulation {
             gates: Arc::new(self.gates.clone()),
             hub_fresh: self.hub_fresh,
             leading_since: self.judging_since,
-            hub: self.hub.facts(),
+            hub,
             recovery: Some(Arc::new(self.recovery())),
         }
     }

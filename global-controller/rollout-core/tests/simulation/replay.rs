@@ -58,7 +58,7 @@ impl Simulation {
     fn check_impact(&self, before: &Inputs, inputs: &Inputs) {
         let mut undone = inputs.clone();
         for (name, old, new) in inputs.members.changes_since(&before.members) {
-            if member_impact(&self.state, &inputs.desired, name, old, new) == Impact::None {
+            if member_impact(&self.state, &inputs.desired, &inputs.hub.policies, name, old, new) == Impact::None {
                 undone.members.remove(name);
                 undone.members.extend(old.map(|old| (name.clone(), old.clone())));
             }

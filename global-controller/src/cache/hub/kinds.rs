@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use crds::{ClusterScopeRollout, MemberCluster, MemberClusterSpec, RolloutAction, RolloutAnalysisTemplate};
+use crds::{
+    ClusterScopeRollout, MemberCluster, MemberClusterSpec, RolloutAction, RolloutAnalysisTemplate, RolloutPolicy,
+};
 use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
 use rollout_core::{AnalysisTemplate, Problem};
 use tokio::time::Instant;
 
+use super::policies::HubPolicy;
 use super::raw_object::{RawObject, parse_object};
 use super::{ActionIndex, ContactTimes, HubCache, HubRollout};
 use crate::cache::bus::Notification;
@@ -257,6 +260,39 @@ impl CachedKind for AnalysisTemplate {
 fn read_template(item: &RawObject) -> AnalysisTemplate {
     let (name, _) = name_and_uid(&item.metadata);
     AnalysisTemplate::new(name, item.metadata.generation.unwrap_or_default(), item.spec())
+}
+
+impl CachedKind for HubPolicy {
+    type Kind = RolloutPolicy;
+
+    fn get_cached(cache: &HubCache, name: &str) -> Option<Arc<Self>> {
+        cache.policies.get(name).cloned()
+    }
+
+    fn read(item: &RawObject) -> Result<Self, Problem> {
+        Self::parse(&item.metadata, item.spec())
+    }
+
+    /// Never returns the previous version, because the edit may have been meant to forbid more.
+    fn fallback(item: &RawObject, problem: Problem, _: &HubCache) -> Option<Self> {
+        Some(Self::unreadable(&item.metadata, item.spec(), problem))
+    }
+
+    fn replace(cache: &mut HubCache, objects: Vec<Self>) {
+        cache.policies.replace(objects);
+    }
+
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
+        cache.policies.put([object])
+    }
+
+    fn remove(cache: &mut HubCache, deleted: &ObjectMeta) -> Vec<Notification> {
+        cache.policies.remove(&name_and_uid(deleted).0)
+    }
+
+    fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {
+        &mut cache.policies_contact
+    }
 }
 
 /// Returns the cached object if it has the same UID. A different UID means that the cached one was deleted and the

@@ -24,13 +24,14 @@ use tokio::time::{Instant, timeout};
 
 use super::kinds::{CachedKind, Source};
 use super::list_reader::ListReader;
+use super::policies::HubPolicy;
 use super::raw_object::{ObjectSize, RawObject};
 use super::{ContactTimes, HubCache, HubRollout, SharedHub, validation};
 use crate::cache::bus::Notification;
 use crate::cache::incidents::{IncidentCause, Incidents};
 use crate::common::backoff::Backoff;
 use crate::common::fair_pool::run_blocking;
-use crate::common::fault;
+use crate::common::{clock, fault};
 
 /// Server-side watch timeout: half of the 30s after which the hub counts as unreachable.
 const WATCH_SECONDS: u32 = 15;
@@ -44,13 +45,32 @@ const PAGE_SIZE: u32 = 500;
 const RETRY_PAGE_SIZE: u32 = 25;
 /// Maximum size of an object that is read on the async runtime. Handing it to another thread would take longer.
 const MAX_INLINE_BYTES: usize = 8 * 1024;
+/// Interval of the check for windows that near their horizon. The shortest horizon is several minutes.
+const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Initial and maximum retry backoff.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
 /// Lists and watches all kinds and validates the rollouts forever, counting failures in `failures`.
 pub(crate) async fn run(hub: Arc<SharedHub>, incidents: Arc<Incidents>, client: Client, failures: Counter) {
     let watcher = HubWatcher { hub: &hub, incidents: &incidents, client };
-    tokio::join!(watcher.list_and_watch(&failures), validation::run(&hub, &incidents, HubRollout::validated));
+    tokio::join!(
+        watcher.list_and_watch(&failures),
+        validation::run(&hub, &incidents, HubRollout::validated),
+        extend_windows(&hub)
+    );
+}
+
+/// Computes further closed periods for the policies with recurring windows, forever.
+async fn extend_windows(hub: &SharedHub) {
+    loop {
+        tokio::time::sleep(WINDOW_CHECK_INTERVAL).await;
+        let now = clock::now_millis();
+        let due = hub.read().policies.due_for_extension(now);
+        if !due.is_empty() {
+            let extended = run_blocking(move || due.iter().map(|policy| policy.extended(now)).collect()).await;
+            hub.update(|cache| cache.policies.put_extended(extended));
+        }
+    }
 }
 
 /// All objects of one kind.
@@ -76,7 +96,7 @@ impl HubWatcher<'_> {
         loop {
             relist.mark_unchanged();
             let failure = match self.list_all(page_size).await {
-                Ok([rollouts, members, actions, templates]) => {
+                Ok([rollouts, members, actions, templates, policies]) => {
                     page_size = PAGE_SIZE;
                     backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
                     let error = tokio::select! {
@@ -84,6 +104,7 @@ impl HubWatcher<'_> {
                         error = self.watch::<MemberCluster>(members) => error,
                         error = self.watch::<RolloutAction>(actions) => error,
                         error = self.watch::<AnalysisTemplate>(templates) => error,
+                        error = self.watch::<HubPolicy>(policies) => error,
                         // The sender lives as long as the hub cache.
                         _ = relist.changed() => continue,
                     };
@@ -100,22 +121,24 @@ impl HubWatcher<'_> {
         }
     }
 
-    /// Lists all kinds and returns the resource versions to watch from, as `[rollouts, members, actions, templates]`.
-    async fn list_all(&self, rollouts_per_page: u32) -> Result<[String; 4]> {
+    /// Lists all kinds and returns the resource versions to watch from, in the order of the lists.
+    async fn list_all(&self, rollouts_per_page: u32) -> Result<[String; 5]> {
         // Use the request time, because later changes may be missing from the list.
         let requested_at = Instant::now();
-        let (rollouts, members, actions, templates) = tokio::try_join!(
+        let (rollouts, members, actions, templates, policies) = tokio::try_join!(
             self.list::<HubRollout>(rollouts_per_page),
             self.list::<MemberCluster>(PAGE_SIZE),
             self.list::<RolloutAction>(PAGE_SIZE),
-            self.list::<AnalysisTemplate>(rollouts_per_page)
+            self.list::<AnalysisTemplate>(rollouts_per_page),
+            self.list::<HubPolicy>(PAGE_SIZE)
         )?;
-        let versions = [rollouts.version, members.version, actions.version, templates.version];
+        let versions = [rollouts.version, members.version, actions.version, templates.version, policies.version];
         self.hub.update(|cache| {
             CachedKind::replace(cache, rollouts.objects);
             CachedKind::replace(cache, members.objects);
             CachedKind::replace(cache, actions.objects);
             CachedKind::replace(cache, templates.objects);
+            CachedKind::replace(cache, policies.objects);
             cache.large_objects = [rollouts.sizes, members.sizes, actions.sizes].into_iter().flatten().collect();
             let contact = ContactTimes { last_listed: Some(requested_at), last_seen: Some(Instant::now()) };
             cache.set_contact_times(contact);

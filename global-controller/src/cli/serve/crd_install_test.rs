@@ -27,7 +27,10 @@ async fn rule_49_missing_and_older_crds_are_applied_and_newer_are_not() {
         _ if line.contains("/memberclusters.") => Ok(crd_of_release("0.0.0+a")),
         _ => Err(StatusCode::NOT_FOUND),
     });
-    assert_eq!(applied_kinds(&hub).await, ["MemberCluster", "RolloutAction", "RolloutAnalysisTemplate"]);
+    assert_eq!(
+        applied_kinds(&hub).await,
+        ["MemberCluster", "RolloutAction", "RolloutAnalysisTemplate", "RolloutPolicy"]
+    );
 }
 
 #[tokio::test]
@@ -36,7 +39,7 @@ async fn forbidden_crds_are_skipped() {
     let read_only = FakeHub::scripted(|line, _| {
         if line.starts_with("GET") { Ok(crd_of_release("0.0.0+a")) } else { Err(StatusCode::FORBIDDEN) }
     });
-    assert_eq!(applied_kinds(&read_only).await.len(), 4, "each CRD is tried once");
+    assert_eq!(applied_kinds(&read_only).await.len(), crds::hub_crds().len(), "each CRD is tried once");
 }
 
 #[tokio::test]
@@ -51,5 +54,5 @@ async fn invalid_crd_does_not_block_others() {
     let hub = FakeHub::scripted(|line, _| {
         Err(if line.starts_with("GET") { StatusCode::NOT_FOUND } else { StatusCode::UNPROCESSABLE_ENTITY })
     });
-    assert_eq!(applied_kinds(&hub).await.len(), 4);
+    assert_eq!(applied_kinds(&hub).await.len(), crds::hub_crds().len());
 }

@@ -54,7 +54,11 @@ impl Baseline {
         if playground.prometheus().is_ok() {
             playground.set_traffic_rules(&[]).unwrap();
         }
-        playground.kubectl().ok(&["delete", "csro,rolloutactions,roat", "--all", "--timeout=100s"]).await.unwrap();
+        playground
+            .kubectl()
+            .ok(&["delete", "csro,rolloutactions,roat,ropol", "--all", "--timeout=100s"])
+            .await
+            .unwrap();
         join_all(playground.member_names().iter().map(|member| restore_member(playground, member))).await;
         for workload in [CHECKOUT, LEDGER, EDGE] {
             wait_for_rolled_out(playground, None, workload).await;

@@ -168,7 +168,18 @@ fn describe_retry_in_run(draft: &mut Draft<'_>, run: &Run) -> Result<String, Rej
             run.number
         )));
     }
-    Ok(format!("The progress deadline restarts on {}.", format::named_clusters(&blocked)))
+    let allowed: Vec<&String> = blocked.iter().filter(|name| !is_blocked_by_policy(draft, run, name)).collect();
+    if allowed.is_empty() {
+        let names = format::named_clusters(&blocked);
+        return Err(Rejection(format!(
+            "A retry applies the revision again, and a RolloutPolicy blocks updates of {names}. Retry when the policy allows updates, or abort the run."
+        )));
+    }
+    Ok(format!("The progress deadline restarts on {}.", format::named_clusters(&allowed)))
+}
+
+fn is_blocked_by_policy(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
+    draft.inputs.policy_block(run, name, draft.state.members.get(name)).is_some()
 }
 
 fn describe_retry_after_success(draft: &Draft<'_>, kind: CampaignKind) -> Result<String, Rejection> {
@@ -233,7 +244,8 @@ fn restart_blocked_members(draft: &mut Draft<'_>, run: &Run) {
     let since = draft.inputs.now;
     for name in blocked_members(draft, run) {
         // Skip a member that was already retried and that GitOps has reverted again.
-        if draft.state.members.get(&name).is_some_and(|record| record.retried_at >= run.retry_since) {
+        let was_retried = draft.state.members.get(&name).is_some_and(|record| record.retried_at >= run.retry_since);
+        if was_retried || is_blocked_by_policy(draft, run, &name) {
             continue;
         }
         if !draft.reserve_member(&name) {

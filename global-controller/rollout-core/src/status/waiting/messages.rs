@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crds::{Payload, ReportOutcome, Revision, Verdict};
 
+use super::policy::format_block;
 use super::{NO_REPORT_YET, PayloadDescription, WaitingOn};
 use crate::common::format;
 use crate::{
@@ -203,6 +204,7 @@ impl WaitingOn {
                 members.format_clusters()
             ),
             Self::ClusterMismatch { members, text } => format!("Cannot update {}. {text}", members.format_clusters()),
+            Self::Policy { members, block, description, opening } => format_block(members, block, description, *opening),
             Self::AgentTooOld { members, required_level } => format_agent_too_old(members, *required_level),
             Self::Deferred { members, cordoned, revision } => format_deferred(members, cordoned, revision),
             Self::Heartbeat { members } => {

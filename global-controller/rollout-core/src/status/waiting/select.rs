@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use crds::{GateMode, RollbackMode, Verdict};
 
+use super::policy::policy_reason;
 use super::{PayloadDescription, WaitingOn};
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::window::{manual_rollback_reason, window_failure};
@@ -243,6 +244,7 @@ pub(crate) fn catch_up_hold(view: &RolloutView<'_>, waiting: Option<&WaitingOn>)
     agent_too_old(view, CampaignKind::CatchUp, run)
         .or_else(|| variable_reason(view, CampaignKind::CatchUp, run))
         .or_else(|| unresolved_reason(view, CampaignKind::CatchUp, run))
+        .or_else(|| policy_reason(view, CampaignKind::CatchUp, MemberCategory::PolicyHeld))
 }
 
 /// Returns the waiting reason for a failed run in which only the failed members roll back.
@@ -553,7 +555,10 @@ fn members_in_progress(view: &RolloutView<'_>, run: &Run, is_catching_up: bool) 
     if let Some(members) = names_in(MemberCategory::AwaitingHeartbeat) {
         return Some(WaitingOn::Heartbeat { members });
     }
-    agent_too_old(view, CampaignKind::Latest, run).or_else(|| variable_reason(view, CampaignKind::Latest, run))
+    agent_too_old(view, CampaignKind::Latest, run)
+        .or_else(|| variable_reason(view, CampaignKind::Latest, run))
+        .or_else(|| policy_reason(view, CampaignKind::Latest, MemberCategory::PolicyHeld))
+        .or_else(|| policy_reason(view, CampaignKind::Latest, MemberCategory::WindowClosed))
 }
 
 /// Returns the waiting reason for members that are applying the revision, with their earliest progress deadline.

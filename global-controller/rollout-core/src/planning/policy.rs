@@ -1,0 +1,150 @@
+//! Determines whether the policies let a run update a member (rules 73 and 74).
+//!
+//! [`Inputs::policy_block`] is the only enforcement point. The tally, the waiting reasons, plans and the lint all use it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crds::Payload;
+
+use crate::model::policy::namespaces_of;
+use crate::{DesiredState, Inputs, MemberRecord, Millis, Policies, Policy, RolloutState, Run, RunPhase};
+
+/// Why a policy keeps a run from updating a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PolicyBlock {
+    /// The policy cannot be read.
+    Unreadable(Arc<Policy>),
+    /// The policy's windows are closed, or it is a freeze.
+    Closed(Arc<Policy>),
+}
+
+/// When the windows of several policies are all open, in ascending order of the wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Opening {
+    /// At this time.
+    At(Millis),
+    /// Not before this time, after which the windows are not known.
+    NotBefore(Millis),
+    /// Only after a policy is changed.
+    Never,
+}
+
+impl PolicyBlock {
+    /// Returns whether the block is a fault that someone must fix, as opposed to an intended wait.
+    pub fn is_hold(&self) -> bool {
+        !matches!(self, Self::Closed(_))
+    }
+
+    /// Returns the waiting reason.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Unreadable(_) => "PolicyUnreadable",
+            Self::Closed(policy) if policy.frozen_by.is_some() => "Frozen",
+            Self::Closed(_) => "WindowClosed",
+        }
+    }
+}
+
+impl Opening {
+    /// Returns the first opening at or after `from`. Each iteration passes a closed period, which bounds the loop.
+    pub(crate) fn of(policies: &[&Arc<Policy>], from: Millis) -> Self {
+        let mut time = from;
+        while let Some(end) = policies.iter().filter_map(|policy| Some(policy.period_at(time)?.end)).max() {
+            time = end;
+        }
+        match time {
+            Millis::MAX => Self::Never,
+            _ if policies.iter().any(|policy| policy.is_closed_at(time)) => Self::NotBefore(time),
+            _ => Self::At(time),
+        }
+    }
+
+    /// Returns the time of the opening, if it is known.
+    pub(crate) fn time(self) -> Option<Millis> {
+        if let Self::At(time) = self { Some(time) } else { None }
+    }
+}
+
+impl Inputs {
+    /// Returns the policies that apply when a run updates a member.
+    pub fn policies_for<'a>(&'a self, run: &'a Run, member: &'a str) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+        self.hub.policies.matching(run, member, self.labels_of(member))
+    }
+
+    /// Returns why a run may not assign its revision to a member now. Holds take precedence over a freeze, and a freeze
+    /// over a window.
+    pub fn policy_block(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> Option<PolicyBlock> {
+        if self.hub.policies.is_empty() || record.is_some_and(|record| self.only_rolls_back(run, member, record)) {
+            return None;
+        }
+        let policies: Vec<_> = self.policies_for(run, member).collect();
+        if let Some(policy) = policies.iter().find(|policy| policy.problem.is_some()) {
+            return Some(PolicyBlock::Unreadable(Arc::clone(policy)));
+        }
+        let closed = policies.into_iter().filter(|policy| policy.is_closed_at(self.now));
+        let policy = closed.min_by_key(|policy| policy.frozen_by.is_none())?;
+        (!self.skips_windows(run, member)).then(|| PolicyBlock::Closed(Arc::clone(policy)))
+    }
+
+    /// Returns whether the run is expedited, and every policy that matches on the member allows that.
+    pub fn is_expedited(&self, run: &Run, member: &str) -> bool {
+        run.expedited_by.is_some() && self.policies_for(run, member).all(|policy| policy.allow_expedite)
+    }
+
+    /// Returns whether windows do not apply. A catch-up can follow weeks after the emergency, so it is not expedited.
+    pub(crate) fn skips_windows(&self, run: &Run, member: &str) -> bool {
+        run.is_progressing() && self.is_expedited(run, member)
+    }
+
+    /// Returns the next time at which [`Self::policy_block`] can change without new input.
+    pub(crate) fn next_policy_edge(&self, run: &Run, member: &str) -> Option<Millis> {
+        self.policies_for(run, member).filter_map(|policy| policy.next_edge(self.now)).min()
+    }
+
+    /// Returns whether the run can only return a member in its started waves to content that the member ran before.
+    fn only_rolls_back(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+        // A member that failed in the run, left and rejoined is assigned its rollback again.
+        let has_failed = record.failed_in == run.number && !record.phase.is_assigned();
+        // The only wave of a restoring run has the members that ran its content.
+        has_failed
+            || run.is_restoring()
+            || (run.completes_rollback && record.accepted_hash == Some(self.content_for(&run.payload, member).hash()))
+    }
+}
+
+impl Policies {
+    /// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
+    #[must_use]
+    pub fn relevant_to(&self, state: &RolloutState, desired: &DesiredState) -> Self {
+        if self.0.iter().all(|policy| policy.namespaces.is_empty()) {
+            return self.clone();
+        }
+        let runs =
+            state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run).chain(state.successful_run());
+        let next = desired.rollout().and_then(|rollout| rollout.payload.as_ref()).map(|payload| &payload.content);
+        let payloads = next.into_iter().chain(state.accepted_payload());
+        let namespaces: BTreeSet<&str> =
+            runs.flat_map(Run::affected_namespaces).chain(payloads.flat_map(namespaces_of)).collect();
+        self.0.iter().filter(|policy| policy.covers(namespaces.iter().copied())).cloned().collect()
+    }
+}
+
+impl RolloutState {
+    fn accepted_payload(&self) -> Option<&Payload> {
+        self.history.payloads.get(self.header.accepted_revision.as_ref()?)
+    }
+
+    /// Returns [`Run::pruned_namespaces`] for the next run, which has `payload`.
+    pub(crate) fn pruned_namespaces(&self, payload: &Payload, inputs: &Inputs) -> BTreeSet<String> {
+        let Some(latest) = self.run() else { return BTreeSet::new() };
+        let delivered = Some(&latest.payload).filter(|_| latest.has_assigned && latest.phase != RunPhase::RolledBack);
+        let earlier = delivered.into_iter().chain(self.accepted_payload()).filter(|one| one.manifests().is_some());
+        // A claim on a dropped object is released once its member has pruned it (rule 7).
+        let claimed = inputs.claims.held_by(&self.header.uid).flat_map(|(_, targets)| targets);
+        let left =
+            claimed.map(|target| target.namespace.as_str()).filter(|name| latest.pruned_namespaces.contains(*name));
+        let kept: BTreeSet<&str> = namespaces_of(payload).collect();
+        earlier.flat_map(namespaces_of).chain(left).filter(|name| !kept.contains(name)).map(str::to_owned).collect()
+    }
+}
