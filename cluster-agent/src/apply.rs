@@ -6,6 +6,7 @@
 //!
 //! Every assignment carries a fence ([`crds::Fence`]), a fencing token that orders the assignments for one target.
 
+pub mod change_log;
 pub mod contention;
 pub mod desired;
 pub mod diff;
@@ -27,6 +28,7 @@ use std::time::Instant;
 use crds::{Intent, ObjectRef, ReportOutcome, WorkloadObservation};
 use kube::Client;
 
+use self::change_log::UnsavedChanges;
 use self::contention::DriftRepairs;
 use self::desired::DesiredObjects;
 use self::diff::ManifestDiff;
@@ -69,6 +71,8 @@ pub struct Applier {
     pub resync: Arc<Resync>,
     /// Recent drift repairs, counted to detect another field manager that keeps reverting them.
     pub drift_repairs: DriftRepairs,
+    /// The writes that the next status must log.
+    pub changes: UnsavedChanges,
     /// Persistent state of manifest rollouts.
     pub state_store: StateStore,
     /// API discovery cache. Use `find_allowed_kind` for a rollout's objects.

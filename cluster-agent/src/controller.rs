@@ -21,6 +21,7 @@ use self::reconcile::slots::Slots;
 use crate::analysis::QueryRunner;
 use crate::analysis::prometheus::MemberPrometheus;
 use crate::apply::Applier;
+use crate::apply::change_log::UnsavedChanges;
 use crate::apply::contention::DriftRepairs;
 use crate::apply::policy::Policy;
 use crate::apply::snapshot::config_map::StateStore;
@@ -141,6 +142,7 @@ impl MemberController {
             lease_watch: lease_watch.clone(),
             resync: Arc::clone(&resync),
             drift_repairs: DriftRepairs::default(),
+            changes: UnsavedChanges::default(),
             state_store: StateStore::new(client.clone(), namespace),
             kinds: DiscoveryCache::default(),
             permissions: PermissionCache::default(),

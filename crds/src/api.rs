@@ -1,5 +1,6 @@
 //! Requests and responses of the controller's `/api/v1`.
 
+pub(crate) mod changes;
 pub(crate) mod diff;
 pub(crate) mod history;
 pub(crate) mod plan;

@@ -19,6 +19,7 @@ mod protocol;
 mod v1alpha1;
 pub mod yaml;
 
+pub use api::changes::*;
 pub use api::diff::{ObjectChange, ObjectDiff, PlannedDiff};
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
 pub use api::plan::{
@@ -30,8 +31,8 @@ pub use api::runs::{
     RunRecord,
 };
 pub use common::api_level::{
-    AGENT_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL, MANIFESTS_API_LEVEL,
-    PACKAGES_API_LEVEL,
+    AGENT_API_LEVEL, CHANGE_LOG_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL,
+    MANIFESTS_API_LEVEL, PACKAGES_API_LEVEL,
 };
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
@@ -58,6 +59,7 @@ pub use v1alpha1::analysis::{
     ParsePercentageError, Percentage, PrometheusRef, QueryLanguage, SuccessRate, TemplateReference, Watchdog,
 };
 pub use v1alpha1::analysis_template::{RolloutAnalysisTemplate, RolloutAnalysisTemplateSpec, TemplateArgument};
+pub use v1alpha1::assignment::change_log::{AppliedChange, ChangeKind, ChangeLog, ChangeOutcome};
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};

@@ -168,6 +168,14 @@ pub(crate) enum Command {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
+    /// List the changes that rollouts made to a cluster
+    ///
+    /// Lists updates, rollbacks and drift repairs with their authors, newest first, including those of deleted rollouts.
+    /// Prints a warning if the list may be incomplete.
+    #[command(after_help = "Examples:
+  # List what changed on the cluster prod-eu in the last six hours
+  kubectl clusterrollout changes --cluster prod-eu --since 6h")]
+    Changes(ChangesArguments),
     /// Restore an earlier revision in the spec
     ///
     /// Writes the payload of that revision back into the spec of the rollout: its images, manifests or fields, along with
@@ -716,6 +724,24 @@ pub(crate) struct WaitOptions {
     /// it is still pending, in which case it may be applied later
     #[arg(long = "wait", value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(0..=MAX_WAIT_SECONDS))]
     pub wait_seconds: u64,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
+
+/// Arguments of `changes`.
+#[derive(Debug, Args)]
+pub(crate) struct ChangesArguments {
+    /// Name of the member cluster
+    #[arg(long, value_name = "NAME")]
+    pub cluster: String,
+    /// List the changes that were reported within this period, such as 30m, 6h or 7d
+    #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = parse_duration)]
+    pub since: Duration,
+    /// Maximum number of changes to list (1 to 5000)
+    #[arg(long, value_name = "NUMBER", default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=5000))]
+    pub limit: u16,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
     #[arg(short, long, value_enum, default_value_t)]
     pub output: Format,
 }

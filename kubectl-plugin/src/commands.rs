@@ -2,6 +2,7 @@
 
 pub(crate) mod action;
 pub(crate) mod can_i;
+pub(crate) mod changes;
 pub(crate) mod complete;
 pub(crate) mod dashboard;
 pub(crate) mod enroll;

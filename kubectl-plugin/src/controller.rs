@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
-use crds::{FullPayload, PlanRequest, PlanResponse, Revision, RolloutHistory, RunDetails, RunList};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use crds::{ClusterChanges, FullPayload, PlanRequest, PlanResponse, Revision, RolloutHistory, RunDetails, RunList};
 use kube::api::{GetParams, PostParams};
 use kube::core::Request;
 use kube::{Client, Config};
@@ -40,6 +40,19 @@ pub(crate) async fn list_runs(controller_url: &str, name: &str, before: Option<&
     let path = format!("/api/v1/runs?rollout={name}&limit=500{before}");
     let request = http::Request::get(path).body(Vec::new());
     send(controller_url, request.with_context(|| format!("invalid rollout name \"{name}\""))?, TIMEOUT).await
+}
+
+/// Fetches the newest `limit` changes to a cluster within the last `period`.
+pub(crate) async fn list_changes(
+    controller_url: &str,
+    cluster: &str,
+    period: Duration,
+    limit: u16,
+) -> Result<ClusterChanges> {
+    ensure!(crds::is_dns_label(cluster), "invalid cluster name \"{cluster}\": use the name of a MemberCluster");
+    let seconds = u32::try_from(period.as_secs()).unwrap_or(u32::MAX);
+    let path = format!("/api/v1/clusters/{cluster}/changes?sinceSeconds={seconds}&limit={limit}");
+    send(controller_url, http::Request::get(path).body(Vec::new())?, TIMEOUT).await
 }
 
 /// Fetches the details of one run.

@@ -74,6 +74,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
                 None => history::print_history(&address.url, &name, output).await?,
             }
         }
+        Command::Changes(options) => commands::changes::run(&arguments.connection, &options).await?,
         Command::Undo { name, controller, undo } => {
             let address = connect_to_controller(&arguments.connection, &controller).await?;
             history::undo(&hub, &address.url, &name, &undo).await?;

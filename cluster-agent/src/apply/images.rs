@@ -13,6 +13,7 @@ use crds::{AssignedWorkload, Intent, ReportOutcome, images_hash};
 
 pub(super) use self::patch::field_manager_name;
 use self::plan::{ImageStep, plan_image_step};
+use super::change_log::{WritePurpose, describe_images};
 use super::errors::{Error, Rejection};
 use super::state_machine::{Assessment, apply_result_label};
 use super::{Applier, SyncResult};
@@ -206,6 +207,8 @@ impl Applier {
         self.metrics.record_apply(apply_result_label(assignment, drifted));
         let (rollout, intent) = (&assignment.spec.rollout.name, assignment.spec.intent.as_str());
         tracing::info!(rollout, intent, fence = %assignment.spec.fence, drifted, "applied images");
+        let purpose = if drifted { WritePurpose::Repair } else { WritePurpose::Apply };
+        self.changes.record(assignment, purpose, &describe_images(assignment, &live.images(), &applied.images()));
         if drifted {
             self.drift_repairs.record(assignment, Instant::now());
         }

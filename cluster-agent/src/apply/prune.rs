@@ -12,6 +12,7 @@ use super::errors::{ApplyErrors, SyncError};
 use super::field_set::FieldSet;
 use super::snapshot::{InventoryEntry, uid};
 use crate::apply::Applier;
+use crate::apply::change_log::WritePurpose;
 use crate::apply::errors::Error;
 use crate::cluster::limits;
 use crate::cluster::objects::{self, is_terminating};
@@ -71,6 +72,7 @@ impl Applier {
                 tracing::info!(rollout, %object, "pruning object");
                 let deleted_uid = uid(live);
                 self.with_lease(objects::delete(&self.client, object, &kind, &deleted_uid)).await?;
+                self.changes.record(ctx.assignment, WritePurpose::Prune, &format!("{object} (deleted)"));
                 ctx.live_objects.insert(object, None);
                 let remaining = objects::read(&self.client, object, &kind).await?;
                 if let Some(remaining) = remaining.filter(|remaining| uid(remaining) == deleted_uid) {

@@ -109,6 +109,8 @@ pub struct Assignment {
     pub finished_jobs: Vec<FinishedJob>,
     /// The objects that the spec omits because they come from an artifact. Empty during a rollback. Set by the reconciler.
     pub bundled: BundledObjects,
+    /// The change log, if it has writes that the status lacks. Set by the reconciler.
+    pub unsaved_changes: Option<crds::ChangeLog>,
     revision_since: Fence,
     rollback_rejection: Option<String>,
 }
@@ -130,6 +132,7 @@ impl Assignment {
             repairs_exhausted: false,
             finished_jobs: Vec::new(),
             bundled: BundledObjects::default(),
+            unsaved_changes: None,
             spec,
         }
     }

@@ -9,6 +9,7 @@ pub mod reported;
 pub mod slots;
 pub mod status;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -178,6 +179,7 @@ impl Reconciler {
         self.deadlines.forget(rollout);
         self.observations.lock().remove(rollout);
         self.applier.drift_repairs.forget(rollout);
+        self.applier.changes.forget(rollout);
         self.watch_registry.forget(rollout);
     }
 
@@ -325,10 +327,19 @@ impl Reconciler {
             ReportOutcome::Withdrawn,
             "assignment withdrawn".to_owned(),
         );
-        if let Some(status) = status::next_status(assignment, assessment, now()) {
+        if let Some(status) = self.next_status(assignment, assessment) {
             self.outbox.put(Report::new(&assignment.spec, status));
         }
         Ok(Requeue::Forget)
+    }
+
+    /// Returns the next status with the unsaved writes in its change log, or `None` if the status is unchanged.
+    fn next_status(&self, assignment: &Assignment, assessment: Assessment) -> Option<crds::RolloutAssignmentStatus> {
+        let mut assignment = Cow::Borrowed(assignment);
+        if let Some(log) = self.applier.changes.get(&assignment) {
+            assignment.to_mut().unsaved_changes = Some(log);
+        }
+        status::next_status(&assignment, assessment, now())
     }
 
     /// Writes the status if it changed, then reports it to the hub.
@@ -339,7 +350,7 @@ impl Reconciler {
         assessment: Assessment,
     ) -> Result<Requeue, Error> {
         let starts_rollback = assessment.starts_rollback;
-        let Some(status) = status::next_status(assignment, assessment, now()) else {
+        let Some(status) = self.next_status(assignment, assessment) else {
             return self.resend_status(assignment);
         };
         self.applier.check_lease()?;
@@ -352,6 +363,7 @@ impl Reconciler {
         self.record_update(
             call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await,
         )?;
+        self.applier.changes.forget(&name);
         if assignment.reported_outcome() != Some(status.outcome) {
             let (outcome, status_message) = (status.outcome.as_str(), &status.message);
             tracing::info!(rollout = name, fence = %assignment.spec.fence, outcome, status_message, "reported new outcome");

@@ -33,11 +33,15 @@ struct PendingReports {
 
 impl PendingReports {
     /// Adds a report, unless a newer one is already pending. Returns false if the queue is full.
-    fn put(&mut self, report: Report) -> bool {
+    fn put(&mut self, mut report: Report) -> bool {
         let order = |report: &Report| (report.status.fence, report.status.sequence);
         let existing = self.reports.get(&report.rollout);
         if existing.is_some_and(|existing| order(existing) > order(&report)) {
             return true;
+        }
+        // A report that is not stored as a status has no log, and may be the last one for its rollout.
+        if let Some(existing) = existing.filter(|_| report.status.change_log.is_unset()) {
+            report.status.change_log.clone_from(&existing.status.change_log);
         }
         let size = (self.size - existing.map_or(0, value_size)).saturating_add(value_size(&report));
         if size > MAX_PENDING_BYTES || (existing.is_none() && self.reports.len() >= MAX_PENDING) {

@@ -19,6 +19,9 @@ pub const PACKAGES_API_LEVEL: i32 = 5;
 /// The API level that adds `job` and `web` metrics.
 pub const CHECKS_API_LEVEL: i32 = 6;
 
+/// The API level that adds the change log to reports.
+pub const CHANGE_LOG_API_LEVEL: i32 = 7;
+
 /// The API level of agents in this release. It increases with each feature that a rollout can require of an agent. An
 /// agent never receives an assignment above its level.
-pub const AGENT_API_LEVEL: i32 = CHECKS_API_LEVEL;
+pub const AGENT_API_LEVEL: i32 = CHANGE_LOG_API_LEVEL;

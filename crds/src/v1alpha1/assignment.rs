@@ -3,6 +3,7 @@
 //! The same type is the wire message, the record in the store and the custom resource in the member. The custom
 //! resource is the last known state, from which an agent that restarts without the hub continues.
 
+pub(crate) mod change_log;
 pub(crate) mod deadline;
 pub(crate) mod drift;
 pub(crate) mod inherited;
@@ -293,6 +294,9 @@ pub struct RolloutAssignmentStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), inner(length(max = 32)))]
     pub completed_jobs: Vec<String>,
+    /// The latest changes that the agent made to the cluster. The hub copies them to its history.
+    #[serde(default, skip_serializing_if = "crate::ChangeLog::is_unset")]
+    pub change_log: crate::ChangeLog,
 }
 
 impl RolloutAssignmentStatus {

@@ -10,7 +10,7 @@ use crate::{AnalysisArgument, ClusterSelector, Seconds, TemplateReference};
 
 /// The label that marks a policy as a freeze, with the value `true`.
 pub const FREEZE_LABEL: &str = "rollout.example.com/freeze";
-/// The annotation that names the user who created a freeze.
+/// The annotation that names the user who created a freeze, or who set a rollout's payload.
 pub const AUTHOR_ANNOTATION: &str = "rollout.example.com/author";
 
 /// The clusters and namespaces that a policy selects, and what it requires there.

@@ -43,7 +43,7 @@ store:
   history:
     # Retention of finished runs, decisions and measurements, in days.
     days: 400
-    # Retention of full-resolution measurements, in days. Older measurements are downsampled to one per minute.
+    # Retention of cluster changes and full-resolution measurements, in days. Older measurements are downsampled to one per minute.
     detailDays: 30
     # Size limit of the history per replica, in MiB. The oldest records are deleted first. 0 selects the default: 2048,
     # or 200 with etcd, which rejects all writes when it is full.

@@ -5,7 +5,8 @@ use crate::common::{
     BAD, CANARY, V1, WEST, apply, assert_only_rolled_back, assignment, checkout_states, eventually, rollout,
     start_fleet, stop_fleet, wait_for_describe, wait_for_image, wait_for_phase,
 };
-use crds::{DeadlineState, Intent, Phase, ReportOutcome, RolloutAssignment};
+use crate::history::changes;
+use crds::{Author, ChangeKind, ChangeOutcome, DeadlineState, Intent, Phase, ReportOutcome, RolloutAssignment};
 use e2e::harness::TestDir;
 use e2e::node::Isolation;
 use e2e::playground::{Options, Playground};
@@ -32,6 +33,9 @@ async fn rule_17_disconnected_member_rolls_back_itself_and_counts_as_failed() {
     wait_for_revert(&playground).await;
 
     playground.start_part("controller-1").await.unwrap();
+    let changes = changes::newest(&playground, CANARY, &[ChangeKind::AgentRollback, ChangeKind::Update]).await;
+    assert_eq!((changes[0].outcome, changes[1].outcome), (ChangeOutcome::Healthy, ChangeOutcome::Failed));
+    assert!(changes[0].author == Author::Agent && !changes[0].message.is_empty(), "{changes:?}");
     let status = wait_for_phase(&playground, "checkout", Phase::RolledBack).await;
     assert_eq!((status.counts.failed, status.counts.rolled_back, status.counts.not_started), (1, 1, 1));
     wait_for_describe(&playground, "checkout", &["and was reverted by its agent"]).await;

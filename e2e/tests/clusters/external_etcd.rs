@@ -100,6 +100,7 @@ async fn rollouts_survive_controller_and_etcd_member_failures() {
     let history: crds::RolloutHistory = serde_json::from_str(&history).unwrap();
     assert_eq!(history.runs.len(), 8, "{history:?}");
     assert!(history.runs.iter().all(|run| run.outcome == Some(crds::RunOutcome::Succeeded)), "{history:?}");
+    assert_changes_are_listed(&fleet).await;
 
     let claims = kubectl.ok(&["get", "pvc", "-A", "-o", "name"]).await.unwrap();
     assert_eq!(claims, "", "the controllers need no volumes");
@@ -127,4 +128,14 @@ async fn tenant_finds_the_controller_and_cannot_pose_as_it(fleet: &InstalledFlee
     })
     .await;
     fleet.plugin.ok(&["--as=ann", "history", "steady", "--controller-namespace", PLATFORM]).await.unwrap();
+}
+
+/// Asserts that each run is listed once, with a user as its author if Helm could install the mutating policy.
+async fn assert_changes_are_listed(fleet: &InstalledFleet) {
+    let list = fleet.plugin.ok(&["changes", "--cluster", fleet.members[0].name(), "-o", "json"]).await.unwrap();
+    let crds::ClusterChanges { changes, .. } = serde_json::from_str(&list).unwrap();
+    assert!(changes.iter().map(|change| change.run).eq((1..=8).rev()), "{list}");
+    let resources = fleet.hub.kubectl().ok(&["get", "--raw", "/apis/admissionregistration.k8s.io/v1"]).await.unwrap();
+    let names_users = resources.contains("mutatingadmissionpolicies");
+    assert!(changes.iter().all(|change| matches!(change.author, crds::Author::User(_)) == names_users), "{list}");
 }

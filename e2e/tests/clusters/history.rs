@@ -1,6 +1,8 @@
 //! Run history of a successful and a rolled-back run, in the dashboard and the API, including after the rollout is
 //! deleted.
 
+pub mod changes;
+
 use crds::{Phase, RunDetails, RunList, RunOutcome};
 use e2e::harness::TestDir;
 use e2e::playground::{ALL_MEMBERS, Options, Playground};
@@ -34,7 +36,10 @@ fn reasons(run_details: &RunDetails) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     let dir = TestDir::new("history").unwrap();
-    let playground = start_fleet(Options::new(dir.path(), 3, 1).named(&MEMBERS).with_prometheus()).await;
+    let rules = serde_json::json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
+    let playground =
+        start_fleet(Options::new(dir.path(), 3, 1).named(&MEMBERS).with_prometheus().with_manifests("settings", rules))
+            .await;
     let kubectl = playground.kubectl();
     playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
     apply(&playground, &checkout(GOOD)).await;
@@ -79,6 +84,11 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     assert!(reasons(&later).starts_with(&reasons(&bad)), "{:?}", reasons(&later));
     assert_eq!(later.rounds.len(), bad.rounds.len());
     assert_eq!(later.record.run, bad.record.run);
+    changes::rule_78_changes_outlive_their_rollout(&playground).await;
+    tokio::join!(
+        changes::rule_78_authors_cannot_be_forged_or_left_stale(&playground),
+        changes::rule_78_mutating_policy_names_only_who_changed_the_payload(&playground)
+    );
     stop_fleet(playground).await;
 }
 
@@ -111,6 +121,10 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
         ] {
             browser.page.goto(&format!("{url}#{fragment}")).await.unwrap();
             browser.wait_until(page, &format!("return document.body.dataset.page === '{page}';")).await;
+            if page == "cluster" {
+                let script = "return document.querySelector('#changes [data-kind=Update]')?.innerText.includes('(field manager)');";
+                browser.wait_until("the changes", script).await;
+            }
             violations.extend(browser.accessibility_violations(&format!("{page}, {name}, {device}")).await);
             browser.save_screenshot(&format!("{page}-{name}-{device}")).await;
         }

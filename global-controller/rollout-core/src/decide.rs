@@ -35,6 +35,7 @@
 mod actions;
 mod advance;
 mod assign;
+mod authors;
 mod build_assignment;
 mod claims;
 mod deletion;

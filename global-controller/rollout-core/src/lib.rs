@@ -70,6 +70,7 @@ pub use gate::{
 pub use lint::{lint, lint_approvals, lint_assignments};
 pub use model::actions::{ActionInfo, ActionLog, HandledAction, find_action_mismatch};
 pub use model::alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
+pub use model::authors::{MAX_AUTHOR_CHARS, Provenance, RevisionOrigin, RunAction, RunAuthors};
 pub use model::campaign::Campaign;
 pub use model::claim_table::{Claim, ClaimTable, MemberClaims};
 pub use model::claims::{Claims, claim_of, targets, targets_of};
@@ -104,6 +105,7 @@ pub use progress::reports::MemberProblem;
 pub use recovery::hub::{detect_hub_restore, is_missing};
 pub use recovery::is_recovering;
 pub use status::alerts::{Alert, alerts};
+pub use status::changes::attribute_change;
 pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
 pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
 pub use status::{ConditionSummary, Summary, summarize};

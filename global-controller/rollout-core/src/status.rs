@@ -1,6 +1,7 @@
 //! Builds the rollout's status and conditions for the hub.
 
 pub(crate) mod alerts;
+pub(crate) mod changes;
 mod clusters;
 mod conditions;
 pub(crate) mod notifications;

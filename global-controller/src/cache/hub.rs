@@ -7,6 +7,7 @@ mod dependencies;
 mod kinds;
 mod list_reader;
 pub(crate) mod policies;
+mod provenance;
 pub(crate) mod raw_object;
 mod revocations;
 pub(crate) mod rollout;

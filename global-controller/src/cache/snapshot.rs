@@ -109,6 +109,7 @@ impl Caches {
             leading_since: self.deciding_since.load(Ordering::Relaxed),
             hub: HubInfo {
                 spec: object.map(|object| object.hash().clone()),
+                provenance: object.map(|object| object.provenance.clone()),
                 finalizer_removed,
                 replaced,
                 accepted: mirror.hub_record.accepted,

@@ -19,7 +19,7 @@ const DAY: Duration = Duration::from_hours(24);
 pub(super) struct Section {
     /// Retention of runs, decisions and metric series, in days.
     days: Option<u32>,
-    /// Retention of individual measurements, in days.
+    /// Retention of cluster changes and individual measurements, in days.
     detail_days: Option<u32>,
     /// Size limit in MiB, on each replica's disk or in etcd.
     max_mebibytes: Option<u32>,

@@ -7,6 +7,7 @@
 pub(crate) mod alerts;
 #[cfg(test)]
 mod api_test;
+mod changes;
 mod history;
 mod pages;
 mod plan;
@@ -107,6 +108,7 @@ pub(crate) fn router(
         .route("/api/v1/rollouts/{name}/payloads/{revision}", get(history::get_payload))
         .route("/api/v1/clusters", get(pages::list_clusters))
         .route("/api/v1/clusters/{cluster}", get(pages::get_cluster))
+        .route("/api/v1/clusters/{cluster}/changes", get(changes::list_changes))
         .route("/api/v1/matrix", get(pages::get_matrix))
         .route("/api/v1/decisions", get(list_decisions))
         .route("/api/v1/decisions/replay", get(list_replayable_decisions))

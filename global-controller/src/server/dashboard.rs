@@ -13,10 +13,11 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
 /// Path, content type and contents of each file. `vendor` holds the uPlot charting library and its license.
-const FILES: [(&str, &str, &str); 17] = [
+const FILES: [(&str, &str, &str); 18] = [
     ("/", HTML, include_str!("dashboard/index.html")),
     ("/actions.js", SCRIPT, include_str!("dashboard/actions.js")),
     ("/app.js", SCRIPT, include_str!("dashboard/app.js")),
+    ("/changes.js", SCRIPT, include_str!("dashboard/changes.js")),
     ("/chart.js", SCRIPT, include_str!("dashboard/chart.js")),
     ("/common.js", SCRIPT, include_str!("dashboard/common.js")),
     ("/fleet.js", SCRIPT, include_str!("dashboard/fleet.js")),

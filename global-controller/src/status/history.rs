@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `runs` | `RunRecord`s for the runs that one decision finished |
 //! | `decisions/<uid>/<run>` | `DecisionRecord`s, moved here once they are older than the latest few hundred |
+//! | `changes/<bucket>` | The changes that agents reported; see [`changes`] |
 //! | `curves/<uid>/<run>` | `Round`s: all for a few weeks; one per minute and all failures for the journal's retention
 //! |
 //!
 //! The journal is append-only, but a successful run can still be rolled back (rule 57). A `RunRecord` without an outcome
 //! is a tombstone for the run's previous record.
 
+pub(crate) mod changes;
 pub(crate) mod read;
 
 use crds::{DecisionRecord, MeasurementRound, Payload, RunOutcome, RunRecord};

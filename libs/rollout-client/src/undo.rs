@@ -20,8 +20,16 @@ const MAX_ATTEMPTS: usize = 5;
 /// Writes `payload` into the spec. Retries after a concurrent status update, but fails if the spec changed.
 pub async fn write_payload(hub: &HubClient, mut rollout: ClusterScopeRollout, payload: &FullPayload) -> Result<()> {
     let (name, generation) = (rollout.name_any(), rollout.metadata.generation);
+    // An undo must not fail only because its author cannot be named.
+    let author = hub.username().await.ok();
     for _ in 0..MAX_ATTEMPTS {
-        if write_unless_conflict(hub.patch_rollout(&name, &patch(&rollout, payload))).await?.is_some() {
+        let mut patch = patch(&rollout, payload);
+        if let Some(author) = &author {
+            let next = crds::author_generation(&rollout.uid().unwrap_or_default(), generation.unwrap_or_default() + 1);
+            patch["metadata"]["annotations"] =
+                json!({crds::AUTHOR_ANNOTATION: author, crds::AUTHOR_GENERATION_ANNOTATION: next});
+        }
+        if write_unless_conflict(hub.patch_rollout(&name, &patch)).await?.is_some() {
             return Ok(());
         }
         rollout = hub.rollout(&name).await?;

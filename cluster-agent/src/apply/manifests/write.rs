@@ -5,6 +5,7 @@ use std::time::Instant;
 use crds::{ObjectRef, OnDrift};
 use serde_json::Value;
 
+use crate::apply::change_log::WritePurpose;
 use crate::apply::desired::{DesiredObject, order};
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
@@ -156,18 +157,23 @@ impl Applier {
             targets = staged::first_stage(&targets, &pending);
         }
         order::sort_for_apply(&mut targets, |target| target.object.clone());
-        let mut has_applied = false;
+        let (mut written, mut fatal) = (Vec::new(), Ok(()));
         for target in targets {
             if ctx.diff().is_object_in_sync(&target) {
                 continue;
             }
             let result = self.apply_and_record(ctx, &target).await;
-            has_applied |= matches!(result, Ok(None));
-            errors.record(result)?;
-            if !continue_on_error && !errors.is_empty() {
+            written.extend(matches!(result, Ok(None)).then(|| target.object.to_string()));
+            fatal = errors.record(result);
+            if fatal.is_err() || (!continue_on_error && !errors.is_empty()) {
                 break;
             }
         }
+        let has_applied = !written.is_empty();
+        if has_applied {
+            self.log_objects(ctx, &written);
+        }
+        fatal?;
         let state = &mut ctx.stored.state;
         let is_partial = !continue_on_error && (!pending.is_empty() || !errors.is_empty());
         state.partially_applied_at = match state.partially_applied_at {
@@ -181,6 +187,18 @@ impl Applier {
             }
             (wait_reason, _) => Ok(wait_reason),
         }
+    }
+
+    /// Adds the written objects to the change log, with the values of a field patch.
+    fn log_objects(&self, ctx: &SyncContext<'_>, written: &[String]) {
+        let drifted = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
+        let purpose = if drifted { WritePurpose::Repair } else { WritePurpose::Apply };
+        let mut summary = written.join(", ");
+        if let Some(fields) = ctx.assignment.fields().filter(|_| !ctx.desired.is_rollback) {
+            let values: Vec<String> = fields.set.iter().map(ToString::to_string).collect();
+            summary = format!("{summary}: {}", values.join(", "));
+        }
+        self.changes.record(ctx.assignment, purpose, &summary);
     }
 
     /// Applies one object and records it in the inventory, or returns a wait reason.

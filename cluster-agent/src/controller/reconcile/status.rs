@@ -1,10 +1,11 @@
 //! Computes the next status of an assignment. No I/O; the time is a parameter.
 
-use crds::{Cause, ReportOutcome, RolloutAssignmentStatus};
+use crds::{Cause, ChangeLog, ReportOutcome, RolloutAssignmentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::deadline;
+use crate::apply::change_log;
 use crate::apply::state_machine::{Assessment, Failure};
 use crate::cluster::assignment::{Assignment, MAX_MESSAGE_CHARS, truncate_message};
 
@@ -51,7 +52,9 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
         snapshot_lost: failure == Some(Failure::SnapshotLost),
         completed_jobs: completed_jobs
             .unwrap_or_else(|| previous.map(|previous| previous.completed_jobs.clone()).unwrap_or_default()),
+        change_log: ChangeLog::default(),
     };
+    status.change_log = change_log::next_log(assignment, &status, now_millis);
     if previous == Some(&status) {
         return None;
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::{
-    Intent, Report, ReportOutcome, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, Upload,
-    WorkloadObservation, short_sha256,
+    ChangeKind, ChangeLog, ChangeOutcome, Intent, Report, ReportOutcome, Revision, RolloutAssignment,
+    RolloutAssignmentSpec, RolloutAssignmentStatus, Upload, WorkloadObservation, short_sha256,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -68,6 +68,7 @@ struct Workload {
     sequence: i64,
     changed_at: Timestamp,
     healthy_at: Option<Timestamp>,
+    change_log: ChangeLog,
 }
 
 impl Workload {
@@ -82,6 +83,7 @@ impl Workload {
             sequence: 0,
             changed_at: Timestamp::now(),
             healthy_at: Some(Timestamp::now()),
+            change_log: ChangeLog::default(),
         }
     }
 
@@ -102,6 +104,15 @@ impl Workload {
         self.applied.as_ref().is_some_and(|(revision, run)| {
             *revision == spec.revision && (is_change || *run != spec.rollout.run || is_copy())
         })
+    }
+
+    fn finish_change(&mut self, outcome: ChangeOutcome) {
+        let version = self.change_log.next_version(Timestamp::now().as_millisecond());
+        if let Some(entry) =
+            self.change_log.entries.last_mut().filter(|entry| entry.outcome == ChangeOutcome::Progressing)
+        {
+            (entry.outcome, entry.updated_at) = (outcome, version);
+        }
     }
 
     fn advance_sequence(&mut self) {
@@ -141,6 +152,7 @@ impl Workload {
             message: format!("Simulated workload {}: {updated} of {pods} pods updated", spec.rollout.name),
             changed_at: Some(Time(self.changed_at)),
             healthy_at: self.healthy_at.filter(|_| is_applied).map(Time),
+            change_log: self.change_log.clone(),
             ..RolloutAssignmentStatus::default()
         }
     }
@@ -195,6 +207,11 @@ impl FakeCluster {
                 self.ready_at
                     .insert(name.clone(), Instant::now() + Duration::from_millis(behavior.delay_millis.into()));
             }
+            let kind = if spec.intent == Intent::Apply { ChangeKind::Update } else { ChangeKind::Rollback };
+            let summary = format!("Simulated workload {name}: {} (was {})", content.version, workload.content.version);
+            workload.finish_change(ChangeOutcome::Interrupted);
+            workload.change_log.entries.reserve_exact(1);
+            workload.change_log.push(&spec, kind, &summary, Timestamp::now().as_millisecond());
             let before = std::mem::replace(&mut workload.content, content);
             workload.snapshots.extend(before.snapshot.map(|id| (id, before.version)));
             workload.generation += 1;
@@ -213,6 +230,7 @@ impl FakeCluster {
             if let Some(workload) = self.workloads.get_mut(&name) {
                 workload.advance_sequence();
                 workload.healthy_at = Some(workload.changed_at);
+                workload.finish_change(ChangeOutcome::Healthy);
                 self.unreported.insert(name);
             }
         }

@@ -107,6 +107,7 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/rollouts/{name}/permissions",
             "/api/v1/clusters",
             "/api/v1/clusters/{cluster}",
+            "/api/v1/clusters/{cluster}/changes",
             "/api/v1/decisions",
             "/api/v1/decisions/replay",
             "/api/v1/matrix",

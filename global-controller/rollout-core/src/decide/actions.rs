@@ -120,6 +120,8 @@ fn record_outcome(draft: &mut Draft<'_>, action: &ActionInfo, outcome: ActionOut
     if outcome == ActionOutcome::Rejected {
         let text = format!("{} by {} rejected. {message}", action.spec.action.as_str(), action.spec.user);
         draft.emit_event(crate::EventKind::Normal, "ActionRejected", &text);
+    } else {
+        super::authors::record_action(&mut draft.state, &action.spec, draft.inputs.now);
     }
     let (at, unpublished) = (draft.inputs.now, &draft.inputs.actions);
     draft.state.header.handled.push(HandledAction { uid: action.uid.clone(), outcome, message, at }, unpublished);

@@ -13,7 +13,7 @@
 //! This module does not read the reports of agents into member records. The `observe` phase does that.
 
 use super::draft::{Carryover, Draft};
-use super::history;
+use super::{authors, history};
 use crate::analysis::ActiveGate;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Decision, EventKind};
@@ -28,6 +28,7 @@ use crate::{Clock, Millis, RolloutState, RunPhase, WaitingOn};
 /// Also returns the [`Carryover`]: the cached member counts and the unfinished work that let the next decision skip a
 /// scan of all members.
 pub(super) fn finish_decision(mut draft: Draft<'_>, state_before: &RolloutState) -> (Decision, Carryover) {
+    authors::record_authors(&mut draft.state, state_before, draft.inputs);
     let history_limit = draft.inputs.desired.rollout().map(|rollout| rollout.past_runs);
     draft.has_more |= history::update_history(&mut draft.state, state_before, history_limit);
     if draft.has_more {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crds::{IfMissing, Payload, Revision, RunOutcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Run};
+use crate::{Millis, Run, RunAuthors};
 
 /// The upper bound of `revisionHistoryLimit`: the number of runs retained in addition to the latest.
 pub const MAX_PAST_RUNS: usize = 100;
@@ -55,6 +55,9 @@ pub struct RunHistoryEntry {
     /// The user who expedited the run, followed by the reason (rule 59).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expedited_by: Option<String>,
+    /// The users behind the run (rule 78).
+    #[serde(default, skip_serializing_if = "RunAuthors::is_unknown")]
+    pub authors: RunAuthors,
 }
 
 impl History {
@@ -71,6 +74,7 @@ impl History {
             outcome: None,
             reason: String::new(),
             expedited_by: None,
+            authors: RunAuthors::default(),
         });
         self.record_payload(&run.revision, &run.payload);
     }

@@ -14,6 +14,9 @@ pub struct HubInfo {
     /// The hash of the rollout's spec, or `None` if the object no longer exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<SpecHash>,
+    /// What the rollout's metadata says about the origin of its payload, or `None` if the object no longer exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provenance: Option<crate::Provenance>,
     /// Whether the removal of the object's finalizer was observed, regardless of who removed it.
     pub finalizer_removed: bool,
     /// Whether the object no longer exists, and another rollout has its name or changes one of its objects.

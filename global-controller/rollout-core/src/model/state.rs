@@ -66,6 +66,9 @@ pub struct Header {
     /// The queued revision, so that it emits only one Event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued: Option<Revision>,
+    /// Who set the spec's revision, which may start its run much later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Box<crate::RevisionOrigin>>,
     /// The spec's revision and the user who expedited it, until its run starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expedited: Option<(Revision, String)>,

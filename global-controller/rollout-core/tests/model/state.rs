@@ -302,6 +302,7 @@ fn normalize(state: &mut RolloutState) {
         run_record.started_at = NOW;
         run_record.finished_at = run_record.finished_at.map(|_| NOW);
         run_record.reason.clear();
+        run_record.authors = rollout_core::RunAuthors::default();
     }
     let latest = history.runs.last().map(|run_record| run_record.revision.clone());
     history.payloads.retain(|name, _| latest.as_ref() == Some(name) || is_kept(name));

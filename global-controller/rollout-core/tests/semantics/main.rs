@@ -17,6 +17,7 @@ mod binding;
 mod budgets;
 mod catch_up;
 mod catch_up_after_failure;
+mod change_authors;
 mod checks;
 mod claims;
 mod compare;

@@ -21,14 +21,26 @@ pub struct Hub {
     /// The state of the rollouts in `dependsOn`.
     pub dependencies: Dependencies,
     pub policies: Policies,
+    pub provenance: Option<rollout_core::Provenance>,
 }
 
 impl Hub {
     pub fn facts(&self) -> HubInfo {
-        let Self { spec, gone, finalizer_released, replaced, accepted, restored, member, dependencies, policies } =
-            self;
+        let Self {
+            spec,
+            gone,
+            finalizer_released,
+            replaced,
+            accepted,
+            restored,
+            member,
+            dependencies,
+            policies,
+            provenance,
+        } = self;
         HubInfo {
             policies: policies.clone(),
+            provenance: provenance.clone(),
             dependencies: dependencies.clone(),
             spec: (!gone).then(|| spec.clone()),
             finalizer_removed: *finalizer_released,

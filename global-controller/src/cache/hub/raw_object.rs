@@ -3,8 +3,7 @@
 //! Each object is parsed separately, so an unreadable one affects no others. kube's `DeserializeGuard` is not
 //! sufficient: it parses the whole object before reading the metadata and fails on deeply nested objects.
 //!
-//! No part of an object is parsed before its size is checked, both as text and as a tree. `managedFields` is never
-//! parsed.
+//! No part of an object is parsed before its size is checked, both as text and as a tree.
 
 use std::fmt;
 use std::sync::Arc;
@@ -68,6 +67,7 @@ pub(crate) struct RawObject {
     pub labels_problem: Option<Problem>,
     pub finalizers: Finalizers,
     pub size: ObjectSize,
+    pub provenance: rollout_core::Provenance,
     spec: Arc<str>,
     /// The status, unless it is missing or oversized.
     status: Option<Box<str>>,
@@ -85,7 +85,7 @@ struct Parts<'a> {
     status: Option<&'a RawValue>,
 }
 
-/// The metadata that the API server writes or validates. `managedFields` is omitted because users can nest it
+/// The metadata that the API server writes or validates. `managedFields` stays raw because users can nest it
 /// arbitrarily deep.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -101,6 +101,8 @@ struct Metadata<'a> {
     #[serde(borrow)]
     labels: Option<&'a RawValue>,
     annotations: Option<Annotations>,
+    #[serde(borrow)]
+    managed_fields: Option<&'a RawValue>,
 }
 
 /// The fields of a rollout's spec that can be large.
@@ -131,6 +133,7 @@ impl RawObject {
         let finalizers = metadata.finalizers.map(Finalizers::from_json).transpose()?.unwrap_or_default();
         let labels_limit = FieldLimit { field: "metadata.labels", size: MAX_METADATA_SIZE, fix: "remove labels" };
         let labels_problem = metadata.labels.and_then(|labels| labels_limit.check(JsonSize::of(labels.get())));
+        let managed_fields = within(metadata.managed_fields, MAX_SMALL_SIZE);
         let metadata = ObjectMeta {
             annotations: metadata.annotations.map(|annotations| annotations.kept).filter(|kept| !kept.is_empty()),
             name: Some(metadata.name),
@@ -150,7 +153,8 @@ impl RawObject {
         };
         let spec = parts.spec.map_or("null", RawValue::get).into();
         let status = within(parts.status, MAX_STATUS_SIZE).map(Box::from);
-        Ok(Self { metadata, labels_problem, finalizers, size, spec, status })
+        let provenance = super::provenance::read(&metadata, managed_fields);
+        Ok(Self { metadata, labels_problem, finalizers, size, provenance, spec, status })
     }
 
     /// Returns the metadata without labels, annotations and finalizers, for kinds other than `MemberCluster`.

@@ -13,8 +13,8 @@ use crds::{
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
-    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Rollout, SpecHash, Target, resolve_templates,
-    validate_with_artifact,
+    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Provenance, Rollout, SpecHash, Target,
+    resolve_templates, validate_with_artifact,
 };
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
@@ -30,6 +30,7 @@ pub(crate) struct HubRollout {
     /// The status on the hub, or `None` if it is missing or unreadable.
     pub status: Option<ClusterScopeRolloutStatus>,
     pub finalizers: Finalizers,
+    pub provenance: Provenance,
     spec: Arc<CachedSpec>,
 }
 
@@ -110,7 +111,7 @@ impl HubRollout {
         });
         let names = metadata.finalizers.as_deref().unwrap_or_default();
         let finalizers = Finalizers { count: names.len(), own_index: names.iter().position(|name| name == FINALIZER) };
-        Self { object: metadata.into_response_partial(), status, finalizers, spec }
+        Self { object: metadata.into_response_partial(), status, finalizers, provenance: Provenance::default(), spec }
     }
 
     /// Reads a rollout and parses its spec only to compute the hash, which can reveal a restored hub (rule 43). The
@@ -152,7 +153,13 @@ impl HubRollout {
 
     fn from_parts(item: &RawObject, spec: impl Into<Arc<CachedSpec>>) -> Self {
         let object = item.identity().into_response_partial();
-        Self { object, status: item.status(), finalizers: item.finalizers, spec: spec.into() }
+        Self {
+            object,
+            status: item.status(),
+            finalizers: item.finalizers,
+            provenance: item.provenance.clone(),
+            spec: spec.into(),
+        }
     }
 
     /// Returns a copy whose spec is validated. This can take seconds, so it must not run on the async runtime.
@@ -243,7 +250,13 @@ impl HubRollout {
 
     fn with_spec(&self, spec: &Arc<CachedSpec>) -> Self {
         let (object, status) = (self.object.clone(), self.status.clone());
-        Self { object, status, finalizers: self.finalizers, spec: Arc::clone(spec) }
+        Self {
+            object,
+            status,
+            finalizers: self.finalizers,
+            provenance: self.provenance.clone(),
+            spec: Arc::clone(spec),
+        }
     }
 
     /// Returns the time since which the rollout has been waiting for validation, or `None` if it is not waiting.

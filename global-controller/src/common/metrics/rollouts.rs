@@ -468,6 +468,7 @@ mod tests {
             outcome: Some(RunOutcome::Succeeded),
             reason: String::new(),
             expedited_by: None,
+            authors: rollout_core::RunAuthors::default(),
         }];
         for run in [1, 1, 2, 2] {
             let status = status(&json!({"run": run}));

@@ -13,15 +13,17 @@ use tokio::sync::oneshot;
 use crate::common::records::unchanged;
 use crate::server::error::ApiError;
 
-/// Maximum number of writes per transaction. Each has one operation and two preconditions.
-const MAX_BATCH: usize = MAX_OPERATIONS / 3;
+/// Maximum number of writes per transaction. Each has up to two operations and two preconditions.
+const MAX_BATCH: usize = MAX_OPERATIONS / 4;
 /// Maximum number of concurrent transactions. Allows 10,000 writes per second if a commit takes 50ms.
-const MAX_COMMITTERS: usize = 16;
+const MAX_COMMITTERS: usize = 20;
 
 /// A write of one key. The value must be smaller than a quarter of a transaction.
 pub(super) struct Write {
     pub key: String,
     pub value: Bytes,
+    /// The key and value of a journal record to commit with the write.
+    pub journal: Option<(String, Bytes)>,
     pub preconditions: [Precondition; 2],
 }
 
@@ -82,7 +84,7 @@ impl BatchWriter {
             if batch.iter().any(|earlier| earlier.write.key == queued.write.key) {
                 duplicates.push(queued);
             } else if !queued.result.is_closed() {
-                bytes += queued.write.value.len();
+                bytes += queued.write.value.len() + queued.write.journal.as_ref().map_or(0, |(_, value)| value.len());
                 batch.push(queued);
             }
         }
@@ -99,7 +101,9 @@ impl BatchWriter {
         while !batch.is_empty() {
             let writes = || batch.iter().map(|queued| &queued.write);
             let preconditions = writes().flat_map(|write| write.preconditions.clone()).collect();
-            let puts = writes().map(|write| Op::Put { key: write.key.clone(), value: write.value.clone() }).collect();
+            let puts =
+                writes().flat_map(|write| [Some((write.key.clone(), write.value.clone())), write.journal.clone()]);
+            let puts = puts.flatten().map(|(key, value)| Op::Put { key, value }).collect();
             let current: Vec<Precondition> = match self.store.txn(None, preconditions, puts).await {
                 Ok(TxnOutcome::Committed { .. }) => return respond(batch, || Ok(true)),
                 Ok(TxnOutcome::Conflict { current }) => {
@@ -138,7 +142,7 @@ mod tests {
         writer.queue.lock().committers = 1;
         let writes = [("a", None), ("b", Some(7)), ("a", None), ("c", None)].map(|(key, revision)| {
             let preconditions = [unchanged(key.to_owned(), revision), unchanged(format!("{key}/parent"), None)];
-            writer.write(Write { key: key.to_owned(), value: Bytes::from_static(b"1"), preconditions })
+            writer.write(Write { key: key.to_owned(), value: Bytes::from_static(b"1"), journal: None, preconditions })
         });
         let (results, ()) = futures::join!(futures::future::try_join_all(writes), Arc::clone(&writer).drain_queue());
         assert_eq!(results.unwrap(), [true, false, false, true]);

@@ -5,8 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use crds::{Fence, MAX_NAME_BYTES, OnBehalfOf, Report, RolloutAssignmentSpec, RolloutAssignmentStatus, is_dns_label};
+use crds::{
+    AppliedChange, ChangeLog, Fence, MAX_NAME_BYTES, OnBehalfOf, Report, RolloutAssignmentSpec,
+    RolloutAssignmentStatus, is_dns_label,
+};
 use store::{Precondition, Store};
 use tracing::Instrument as _;
 
@@ -19,6 +23,7 @@ use crate::common::keys;
 use crate::common::records::{decode, unchanged};
 use crate::server::agent::rate_limit::WriteKind;
 use crate::server::error::ApiError;
+use crate::status::history::changes;
 
 /// Maximum number of reports per request, as defined by the agent API.
 const MAX_REPORTS: usize = 256;
@@ -42,6 +47,8 @@ const MAX_IMAGES: usize = 64;
 const MAX_IMAGES_BYTES: usize = 8 * 1024;
 /// Maximum length of an image reference.
 const MAX_IMAGE_BYTES: usize = 512;
+/// Maximum time to wait for the mirror to show a reported assignment. It normally lags by milliseconds.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Writes the reports. Returns once each is committed or known to be obsolete.
 pub(super) async fn store_reports(
@@ -64,8 +71,9 @@ async fn store_report(ingest: &IngestState, writer: &Arc<BatchWriter>, report: R
     let IngestState { hub, mirror, store, metrics, .. } = ingest;
     let sender = report.member.clone();
     check_on_behalf_of(hub, &sender, report.on_behalf_of.as_ref())?;
-    let report = report.from_hub();
+    let mut report = report.from_hub();
     validate(&report)?;
+    let log = std::mem::take(&mut report.status.change_log);
     store_rewind::check_epoch(mirror, metrics, &sender, report.status.fence.epoch)?;
     for attempt in 0..MAX_ATTEMPTS {
         let Some(assigned_revision) = assignment_revision(mirror, store, &report, attempt > 0).await? else {
@@ -85,20 +93,29 @@ async fn store_report(ingest: &IngestState, writer: &Arc<BatchWriter>, report: R
         // The store mirror is almost always current, so the first attempt uses it. After a conflict, read from the
         // store.
         let previous = if attempt == 0 { mirrored_report(mirror, &report) } else { stored_report(store, &key).await? };
-        if previous.is_some_and(|(old, _)| old >= version(&report.status)) {
+        if previous.is_some_and(|old| old.version >= version(&report.status)) {
             return Ok(());
         }
         if attempt == 0 {
             ingest.check_rate_limit(&report.member, WriteKind::Report)?;
         }
-        let report_unchanged = unchanged(key.clone(), previous.map(|(_, revision)| revision));
+        let report_unchanged = unchanged(key.clone(), previous.map(|old| old.revision));
         // Require the assignment to still exist. Otherwise the report would be orphaned forever.
         let assignment_key = keys::assignment(&report.member, &report.rollout);
         let preconditions =
             [report_unchanged, Precondition::AtRevision { key: assignment_key, revision: assigned_revision }];
+        let recorded_until = previous.map_or(0, |old| old.log_version);
+        if log.version() > recorded_until {
+            // The authors are in the decision that made the assignment.
+            let caught_up = Box::pin(tokio::time::timeout(MIRROR_TIMEOUT, mirror.wait_for(assigned_revision))).await;
+            caught_up.map_err(|_| ApiError::Unavailable("this replica is behind the store; try again".to_owned()))?;
+        }
+        let journal = changes::build_record(mirror, &report, &log, recorded_until)?;
+        // The entries move to the journal, so the stored report only says how far it has them.
+        report.status.change_log.truncated_at = recorded_until.max(log.version());
         let value = crate::common::records::compress(&report)?;
         fault::crash_point(fault::Stage::Observe);
-        if writer.write(Write { key, value, preconditions }).await? {
+        if writer.write(Write { key, value, journal, preconditions }).await? {
             metrics.reports.inc();
             return Ok(());
         }
@@ -157,6 +174,8 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
     status.message.chars().count() <= MAX_MESSAGE_CHARS
         && status.rollback_rejection.as_ref().is_none_or(|rejection| rejection.chars().count() <= MAX_MESSAGE_CHARS)
         && status.cause.as_ref().is_none_or(|cause| cause.message.chars().count() <= MAX_CAUSE_CHARS)
+        && status.change_log.entries.len() <= ChangeLog::MAX_ENTRIES
+        && status.change_log.entries.iter().all(change_within_limits)
         && status.completed_jobs.len() <= MAX_JOBS.0
         && status.completed_jobs.iter().all(|hash| hash.len() <= MAX_JOBS.1)
         && status.applied_hash.as_ref().is_none_or(|hash| hash.len() <= MAX_HASH_BYTES)
@@ -165,6 +184,11 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
             let images_fit = images_within_limits(&workload.images) && images_within_limits(&workload.rewritten);
             snapshot_fits && workload.uid.len() <= MAX_HASH_BYTES && images_fit
         })
+}
+
+fn change_within_limits(change: &AppliedChange) -> bool {
+    [&change.summary, &change.message].iter().all(|text| text.chars().count() <= AppliedChange::MAX_CHARS)
+        && [change.uid.as_str(), change.revision.as_str()].iter().all(|id| id.len() <= MAX_HASH_BYTES)
 }
 
 /// Returns true if the container names and images are within the schema limits.
@@ -208,15 +232,32 @@ fn matches_assignment(report: &Report, assignment: &RolloutAssignmentSpec) -> bo
     assignment.rollout.uid == report.rollout_uid && assignment.on_behalf_of.as_deref() == report.on_behalf_of.as_ref()
 }
 
-fn mirrored_report(mirror: &SharedMirror, report: &Report) -> Option<(Version, u64)> {
-    let mirror = mirror.read();
-    let stored = mirror.report(&report.member, &report.rollout)?;
-    Some((version(stored.value()), stored.revision))
+/// What a new report needs to know about the stored one.
+#[derive(Clone, Copy)]
+struct StoredReport {
+    version: Version,
+    /// The version of the change log up to which the journal has its entries.
+    log_version: i64,
+    /// The store revision of the key.
+    revision: u64,
 }
 
-async fn stored_report(store: &Store, key: &str) -> Result<Option<(Version, u64)>, ApiError> {
+impl StoredReport {
+    fn new(status: &RolloutAssignmentStatus, revision: u64) -> Self {
+        Self { version: version(status), log_version: status.change_log.truncated_at, revision }
+    }
+}
+
+fn mirrored_report(mirror: &SharedMirror, report: &Report) -> Option<StoredReport> {
+    let mirror = mirror.read();
+    let stored = mirror.report(&report.member, &report.rollout)?;
+    Some(StoredReport::new(stored.value(), stored.revision))
+}
+
+async fn stored_report(store: &Store, key: &str) -> Result<Option<StoredReport>, ApiError> {
     let stored = Box::pin(store.get(key)).await?;
-    Ok(stored.and_then(|stored| Some((version(&decode::<Report>(key, &stored.value)?.status), stored.revision))))
+    Ok(stored
+        .and_then(|stored| Some(StoredReport::new(&decode::<Report>(key, &stored.value)?.status, stored.revision))))
 }
 
 /// The position of a report among those for the same member and rollout.

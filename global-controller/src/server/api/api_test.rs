@@ -73,6 +73,7 @@ fn finished_run(name: &str, number: i64) -> Op {
         outcome: Some(RunOutcome::RolledBack),
         reason: String::new(),
         expedited_by: None,
+        authors: rollout_core::RunAuthors::default(),
     });
     history::record_finished_runs(&before, &after).unwrap().unwrap()
 }
@@ -313,4 +314,45 @@ async fn store_read_error_is_not_reported_as_empty_history() {
     for path in STORE_PATHS {
         assert_eq!(api_request(path).send(&routes).await.status, 503, "{path}");
     }
+}
+
+/// Returns the journal record of a report from "m1" after `count` changes, none of which the hub had recorded.
+fn reported_changes(replica: &TestReplica, rollout: &str, count: usize) -> Op {
+    let spec = json!({
+        "member": "m1", "rollout": {"name": rollout, "uid": rollout, "run": 1}, "revision": "7a", "intent": "Apply",
+        "fence": {"epoch": 1, "generation": 1}, "deadlineSeconds": 60,
+    });
+    let (spec, mut log) = (serde_json::from_value(spec).unwrap(), crds::ChangeLog::default());
+    for _ in 0..count {
+        log.push(&spec, crds::ChangeKind::DriftRepair, "", 1);
+    }
+    let (report, mirror) = (crds::Report::new(&spec, crds::RolloutAssignmentStatus::default()), &replica.caches.mirror);
+    assert_eq!(history::changes::build_record(mirror, &report, &log, log.version()).unwrap(), None);
+    let (key, value) = history::changes::build_record(mirror, &report, &log, 0).unwrap().unwrap();
+    Op::Put { key, value }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_78_changes_are_filtered_by_tenant_and_name_their_gaps() {
+    let (replica, routes) = setup(AccessMode::Login, Vec::new()).await;
+    let get_as =
+        async |user, query: &str| api_request(&format!("clusters/m1/changes?{query}")).bearer(user).send(&routes).await;
+    let check = async |user, query: &str, count: usize, gap: &str, has_gap: bool| {
+        let list: crds::ClusterChanges = serde_json::from_value(get_as(user, query).await.json()).unwrap();
+        assert_eq!((list.changes.len(), list.gaps.iter().any(|one| one.reason == gap)), (count, has_gap), "{list:?}");
+    };
+    replica.write(vec![reported_changes(&replica, "theirs", 6)]).await;
+    get_as("una", "").await.assert_contains(404, "not found");
+    replica.write(vec![reported_changes(&replica, "mine", 1)]).await;
+    check("una", "", 1, "Restricted", true).await;
+    check("una", "", 1, "LogOverflow", false).await;
+    check("ada", "", 6, "LogOverflow", true).await;
+    check("ada", "limit=6", 6, "Limit", false).await;
+    check("ada", "limit=5", 5, "Limit", true).await;
+    replica
+        .put("journal-ends/brief", &json!({"untilMillis": clock::now_millis() - 3_600_000, "reason": "bytes"}))
+        .await;
+    check("ada", "", 6, "Retention", true).await;
+    check("ada", "sinceSeconds=1800", 6, "Retention", false).await;
+    replica.close().await;
 }

@@ -67,6 +67,7 @@ mod tests {
             outcome: Some(RunOutcome::RolledBack),
             reason: "1 member failed, 0 allowed".to_owned(),
             expedited_by: None,
+            authors: rollout_core::RunAuthors::default(),
         });
         state.header.quarantine.push(Revision("7a".into()));
         assert_eq!(

@@ -1,6 +1,7 @@
 // The dashboard's entry point. Shows the page that the URL names, and how old its data is.
 
 import { loadSession, logIn } from "./actions.js";
+import { drawChanges } from "./changes.js";
 import { absoluteTime, byId, changedLink, currentView, duration, refreshRelativeTimes, setData, setNote, setText, setTooltip } from "./common.js";
 import { drawHistory } from "./history.js";
 import { drawPage } from "./pages.js";
@@ -15,7 +16,7 @@ let route = null;
 let searchTimer = null;
 
 function routeFromUrl() {
-  const { view, rollout, cluster, run, ...query } = currentView();
+  const { view, rollout, cluster, run, since, ...query } = currentView();
   // The run page loads its own data, and needs a stream only for the header.
   if (run) return { page: "run", tab: "rollouts", title: "Run", path: "rollouts", query: { limit: 1 } };
   if (rollout) return { page: "rollout", tab: "rollouts", title: rollout, path: `rollouts/${encodeURIComponent(rollout)}`, query };
@@ -61,6 +62,7 @@ function draw() {
   setNote(byId("page-note"), problem ? `Unable to load this page: ${problem}` : data ? "" : "Loading…");
   drawHeader(data?.fleet);
   drawPage(route.page, route.page === "run" ? null : data);
+  drawChanges(data?.cluster?.name);
   setData(document.body, { connection: stream.connection, page: data ? route.page : "" });
   if (page && route.page !== "run") setData(document.body, { ready: true });
 }
@@ -102,6 +104,7 @@ for (const id of ["group-by", "columns"]) {
   byId(id).addEventListener("change", ({ target }) => (location.hash = changedLink({ group: target.value, value: null })));
 }
 byId("login").addEventListener("submit", async (event) => (await logIn(event)) && navigate());
+byId("changes-since").addEventListener("change", ({ target }) => (location.hash = changedLink({ since: target.value })));
 byId("history").addEventListener("toggle", drawHistory);
 addEventListener("hashchange", navigate);
 stream.onChange = draw;

@@ -20,6 +20,7 @@ fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
         outcome: Some(RunOutcome::Succeeded),
         reason: String::new(),
         expedited_by: None,
+        authors: rollout_core::RunAuthors::default(),
     }));
     state
 }

@@ -12,11 +12,11 @@ use crate::common::keys;
 use crate::common::records::decode;
 
 /// Maximum number of records scanned per request. A filter may skip many of them.
-const MAX_SCANNED: usize = 50_000;
+pub(super) const MAX_SCANNED: usize = 50_000;
 /// Maximum number of runs searched for a rollout's decisions per request.
 const MAX_RUNS: usize = 5_000;
 /// Number of records per journal page.
-const PAGE_SIZE: usize = 1_000;
+pub(super) const PAGE_SIZE: usize = 1_000;
 /// Page sizes for decisions, which take up to 512 KiB each with their inputs, and for rounds, which take a tenth of
 /// that.
 const DECISION_PAGE_SIZE: usize = 25;
@@ -43,7 +43,17 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
 
 /// Converts a run to its API type.
 pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
-    let RunHistoryEntry { number, revision, generation, started_at, finished_at, outcome, reason, expedited_by } = run;
+    let RunHistoryEntry {
+        number,
+        revision,
+        generation,
+        started_at,
+        finished_at,
+        outcome,
+        reason,
+        expedited_by,
+        authors: _,
+    } = run;
     crds::RunSummary {
         run: *number,
         revision: revision.clone(),
@@ -104,7 +114,7 @@ pub(crate) async fn list_runs(
 }
 
 /// Iterates over a journal partition page by page, newest first.
-struct JournalPager<'a> {
+pub(super) struct JournalPager<'a> {
     store: &'a Store,
     partition: JournalPartition<'a>,
     page_size: usize,
@@ -114,12 +124,12 @@ struct JournalPager<'a> {
 }
 
 impl<'a> JournalPager<'a> {
-    fn new(store: &'a Store, partition: JournalPartition<'a>, page_size: usize) -> Self {
+    pub fn new(store: &'a Store, partition: JournalPartition<'a>, page_size: usize) -> Self {
         Self { store, partition, page_size, before: None, is_done: false }
     }
 
     /// Returns the next page, or `None` after the last page.
-    async fn next(&mut self) -> Result<Option<JournalPage>, ReadError> {
+    pub async fn next(&mut self) -> Result<Option<JournalPage>, ReadError> {
         if self.is_done {
             return Ok(None);
         }

@@ -4,6 +4,7 @@ use crds::{Hook, HookDeletePolicy, ObjectRef};
 use serde_json::Value;
 
 use super::plan::{self, CREATE_MANAGER, Existing, TTL_POINTER, UPDATE_MANAGER};
+use crate::apply::change_log::WritePurpose;
 use crate::apply::desired::{DesiredHook, DesiredObject};
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
@@ -85,6 +86,7 @@ impl Applier {
         self.check_fence(ctx.assignment).await?;
         let written = self.with_lease(self.write_hook(ctx, hook, &slot, Some(token))).await?;
         tracing::info!(rollout = ctx.assignment.spec.rollout.name, object = %slot.object, token, "started hook");
+        self.changes.record(ctx.assignment, WritePurpose::Apply, &format!("{} (hook)", slot.object));
         Ok(HookState::Started(StartedHook { name: slot.object.name, uid: uid(&written) }))
     }
 

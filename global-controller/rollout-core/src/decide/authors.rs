@@ -1,0 +1,78 @@
+//! Records who set a revision and who acted on its run (rule 78).
+
+use crds::{ActionKind, Author, RolloutActionSpec, RunOutcome, truncate_middle};
+
+use crate::model::authors::MAX_RUN_ACTIONS;
+use crate::{Inputs, MAX_AUTHOR_CHARS, Millis, Provenance, RevisionOrigin, RolloutState, RunAction, RunHistoryEntry};
+
+/// Records an applied action with the latest run.
+pub(super) fn record_action(state: &mut RolloutState, action: &RolloutActionSpec, at: Millis) {
+    // After a store loss, an abort may only resume a rollback that had another cause.
+    let is_aborter = state.run().is_some_and(|run| run.failure.aborted_by.as_ref() == Some(&action.user));
+    let Some(RunHistoryEntry { authors, .. }) = state.history.runs.last_mut() else { return };
+    let (kind, user) = (action.action, truncate_middle(&action.user, MAX_AUTHOR_CHARS));
+    if kind == ActionKind::Rollback || (kind == ActionKind::Abort && is_aborter) {
+        authors.rolled_back_by = Some(user);
+    } else if matches!(kind, ActionKind::Approve | ActionKind::Retry) {
+        authors.actions.push(RunAction { kind, user, revision: action.revision.clone(), at });
+        authors.actions.drain(..authors.actions.len().saturating_sub(MAX_RUN_ACTIONS));
+    }
+}
+
+/// Records the origin of the spec's revision, and the authors of a run that this decision started or reverted.
+pub(super) fn record_authors(state: &mut RolloutState, before: &RolloutState, inputs: &Inputs) {
+    track_origin(state, inputs);
+    let is_reverted = |state: &RolloutState| state.run().is_some_and(|run| run.failure.reverted);
+    let starts_revert = is_reverted(state) && !is_reverted(before);
+    let RolloutState { header, history, .. } = state;
+    let Some((entry, earlier)) = history.runs.split_last_mut().filter(|(last, _)| last.number == header.runs_started)
+    else {
+        return;
+    };
+    let provenance_of = |revision| {
+        let origin = header.origin.as_ref().filter(|origin| Some(&origin.revision) == revision);
+        origin.map(|origin| origin.provenance.clone()).unwrap_or_default()
+    };
+    if starts_revert {
+        entry.authors.reverted_by = Some(provenance_of(header.accepted_revision.as_ref()).author);
+    }
+    if header.runs_started > before.header.runs_started {
+        entry.authors.provenance = provenance_of(Some(&entry.revision));
+        let retry = earlier.last().and_then(retry_after_end).filter(|retry| retry.revision == entry.revision);
+        entry.authors.started_by = retry.map(|retry| retry.user.clone());
+    }
+}
+
+/// Returns the retry that lifted a quarantine after this run had ended.
+fn retry_after_end(run: &RunHistoryEntry) -> Option<&RunAction> {
+    run.authors.actions.iter().rfind(|action| {
+        let is_catch_up = run.outcome == Some(RunOutcome::Succeeded) && action.revision == run.revision;
+        action.kind == ActionKind::Retry && !is_catch_up && run.finished_at.is_some_and(|end| end <= action.at)
+    })
+}
+
+fn track_origin(state: &mut RolloutState, inputs: &Inputs) {
+    let revision = inputs.desired.rollout().and_then(|rollout| rollout.newest_revision());
+    let Some((revision, Provenance { author, change_cause })) = revision.zip(inputs.hub.provenance.as_ref()) else {
+        return;
+    };
+    match &mut state.header.origin {
+        Some(origin) if origin.revision == *revision => {
+            origin.seen_cause.clone_from(change_cause);
+            // This user has set the same revision again, after an edit that no decision saw.
+            if matches!(author, Author::User(_)) {
+                origin.provenance.author.clone_from(author);
+            }
+        }
+        origin => {
+            let is_new = origin.as_ref().is_none_or(|origin| origin.seen_cause != *change_cause);
+            let provenance =
+                Provenance { author: author.clone(), change_cause: change_cause.clone().filter(|_| is_new) };
+            *origin = Some(Box::new(RevisionOrigin {
+                revision: revision.clone(),
+                provenance,
+                seen_cause: change_cause.clone(),
+            }));
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! `changes`: what rollouts changed on one cluster.
+
+use anyhow::Result;
+use crds::{ClusterChange, PendingChange};
+
+use crate::arguments::{ChangesArguments, Connection, Format};
+use crate::port_forward::connect_to_controller;
+use crate::{controller, output};
+
+const HEADER: [&str; 8] = ["TIME", "ROLLOUT", "KIND", "REVISION", "OUTCOME", "AUTHOR", "CHANGE", "NOTES"];
+const PENDING_HEADER: [&str; 4] = ["ROLLOUT", "INTENT", "REVISION", "MESSAGE"];
+
+/// Prints the changes, newest first. The reasons why some may be missing go to standard error.
+pub(crate) async fn run(connection: &Connection, arguments: &ChangesArguments) -> Result<()> {
+    let ChangesArguments { cluster, since, limit, controller, output: format } = arguments;
+    let address = connect_to_controller(connection, controller).await?;
+    let list = controller::list_changes(&address.url, cluster, *since, *limit).await?;
+    match format {
+        Format::Json | Format::Yaml => output::print(&list, *format)?,
+        Format::Table if list.changes.is_empty() => {
+            println!("No changes recorded on cluster {cluster} in this period.");
+        }
+        Format::Table => print_table(HEADER, list.changes.iter().map(change_row)),
+    }
+    if *format == Format::Table && !list.pending.is_empty() {
+        println!("\nAssigned but not confirmed as applied:");
+        print_table(PENDING_HEADER, list.pending.iter().map(pending_row));
+    }
+    for gap in &list.gaps {
+        eprintln!("Warning: the list may be incomplete. {}.", output::sanitize_line(&gap.message));
+    }
+    Ok(())
+}
+
+fn print_table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: impl Iterator<Item = [String; COLUMNS]>) {
+    let mut lines = vec![header.map(str::to_owned)];
+    // A line break in a cell could forge a row.
+    lines.extend(rows.map(|row| row.map(|cell| output::sanitize_line(&cell))));
+    print!("{}", output::align_columns(&lines, &["NOTES"]));
+}
+
+fn change_row(change: &ClusterChange) -> [String; 8] {
+    let notes = change.notes.iter().chain([&change.message]).filter(|note| !note.is_empty());
+    [
+        change.time.0.to_string(),
+        change.rollout.clone(),
+        format!("{:?}", change.kind),
+        change.revision.short().to_owned(),
+        format!("{:?}", change.outcome),
+        change.author.to_string(),
+        change.summary.clone(),
+        notes.cloned().collect::<Vec<_>>().join("; "),
+    ]
+}
+
+fn pending_row(PendingChange { rollout, revision, intent, message }: &PendingChange) -> [String; 4] {
+    [rollout.as_str(), intent.as_str(), revision.short(), message.as_str()].map(str::to_owned)
+}
