@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+a7b5d5ea
+    rollout.example.com/release: 0.1.0+4a43a2bb
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -574,6 +574,77 @@ spec:
                 required:
                 - message
                 - since
+                type: object
+              changeLog:
+                description: The latest changes that the agent made to the cluster. The hub copies them to its history.
+                properties:
+                  entries:
+                    description: The changes, oldest first. At most 5.
+                    items:
+                      description: One change that the agent made to the cluster.
+                      properties:
+                        kind:
+                          description: 'The kind of change: Update, Rollback, AgentRollback or DriftRepair.'
+                          enum:
+                          - Update
+                          - CatchUp
+                          - Rollback
+                          - AgentRollback
+                          - DriftRepair
+                          type: string
+                        message:
+                          description: The reason for a failure or for the agent's own rollback.
+                          maxLength: 400
+                          type: string
+                        outcome:
+                          description: 'The result so far: Progressing, Healthy, Failed or Interrupted.'
+                          enum:
+                          - Progressing
+                          - Healthy
+                          - Failed
+                          - Interrupted
+                          type: string
+                        revision:
+                          description: The revision that was applied or rolled back.
+                          maxLength: 64
+                          type: string
+                        run:
+                          description: The run number.
+                          format: int64
+                          type: integer
+                        startedAt:
+                          description: The time of the first write, in Unix milliseconds. It is unique within the log.
+                          format: int64
+                          type: integer
+                        summary:
+                          description: The images or objects that were written.
+                          maxLength: 400
+                          type: string
+                        uid:
+                          description: The rollout's metadata.uid on the hub.
+                          maxLength: 64
+                          type: string
+                        updatedAt:
+                          description: The time at which this entry last changed, in Unix milliseconds.
+                          format: int64
+                          type: integer
+                      required:
+                      - kind
+                      - outcome
+                      - revision
+                      - run
+                      - startedAt
+                      - summary
+                      - uid
+                      - updatedAt
+                      type: object
+                    maxItems: 5
+                    type: array
+                  truncatedAt:
+                    default: 0
+                    description: The latest time in the entries that were removed from the log, or 0 if none were.
+                    format: int64
+                    type: integer
                 type: object
               changedAt:
                 description: The time at which the outcome last changed, according to the member cluster's clock.

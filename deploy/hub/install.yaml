@@ -197,6 +197,7 @@ rules:
   - rollout.example.com
   resources:
   - rolloutanalysistemplates
+  - rolloutpolicies
   verbs:
   - get
   - list
@@ -208,6 +209,7 @@ rules:
   - memberclusters.rollout.example.com
   - rolloutactions.rollout.example.com
   - rolloutanalysistemplates.rollout.example.com
+  - rolloutpolicies.rollout.example.com
   resources:
   - customresourcedefinitions
   verbs:
@@ -846,6 +848,48 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: global-controller-rollout-author
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: has(object.metadata.annotations) && ['rollout.example.com/author', 'rollout.example.com/author-generation'].all(key, key in object.metadata.annotations) && (request.operation == 'CREATE' || !has(oldObject.metadata.annotations) || ['rollout.example.com/author', 'rollout.example.com/author-generation'].exists(key, !(key in oldObject.metadata.annotations) || oldObject.metadata.annotations[key] != object.metadata.annotations[key]))
+    name: sets-author
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - rollout.example.com
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - clusterscoperollouts
+      scope: '*'
+  validations:
+  - expression: variables.claimed != variables.current || object.metadata.annotations['rollout.example.com/author'] == request.userInfo.username
+    messageExpression: '''annotation rollout.example.com/author must be your username, "'' + request.userInfo.username + ''"; correct or remove it'''
+    reason: Forbidden
+  - expression: '!variables.isFuture && (variables.claimed != variables.current || variables.changesPayload)'
+    message: annotation rollout.example.com/author-generation must name the generation in which this request changes the payload; correct or remove it
+    reason: Forbidden
+  variables:
+  - expression: object.metadata.annotations['rollout.example.com/author-generation']
+    name: claimed
+  - expression: 'object.metadata.generation == 1 ? ''1'' : string(dyn(object.metadata).uid) + ''/'' + string(object.metadata.generation)'
+    name: current
+  - expression: request.operation == 'UPDATE' && variables.claimed.matches('^[^/]+/[0-9]{1,18}$') && variables.claimed.split('/')[0] == dyn(object.metadata).uid && int(variables.claimed.split('/')[1]) > object.metadata.generation
+    name: isFuture
+  - expression: request.operation == 'CREATE' || dyn(object.spec).?workload.?images != dyn(oldObject.spec).?workload.?images || dyn(object.spec).?workload.?set != dyn(oldObject.spec).?workload.?set || dyn(object.spec).?artifact.?digest != dyn(oldObject.spec).?artifact.?digest || dyn(object.spec).?overrides != dyn(oldObject.spec).?overrides || dyn(object.spec).?substitute != dyn(oldObject.spec).?substitute || dyn(object.spec).?healthCheckExprs != dyn(oldObject.spec).?healthCheckExprs || dyn(object.spec).?manifests != dyn(oldObject.spec).?manifests
+    name: changesPayload
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-payload-secrets
 spec:
   failurePolicy: Fail
@@ -1456,6 +1500,19 @@ metadata:
   name: global-controller-objects
 spec:
   policyName: global-controller-objects
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-rollout-author
+spec:
+  policyName: global-controller-rollout-author
   validationActions:
   - Deny
 ---
