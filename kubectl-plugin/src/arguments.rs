@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use clap_complete::CompletionCandidate;
 use clap_complete::engine::ArgValueCandidates;
+use crds::ClusterSelector;
 
+use crate::selector::parse_selector;
 use crate::time::parse_duration;
 
 /// Maximum value of `--wait`: one hour.
@@ -44,6 +46,54 @@ pub(crate) struct Connection {
     /// Group to impersonate for the operation. Can be repeated to specify multiple groups
     #[arg(long = "as-group", global = true, value_name = "GROUP", requires = "as_user")]
     pub as_groups: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true).args(["selector", "all", "list"])))]
+pub(crate) struct FreezeArguments {
+    /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY and !KEY, separated by
+    /// commas
+    #[arg(short = 'l', long, value_parser = parse_selector)]
+    pub selector: Option<ClusterSelector>,
+    /// Freeze all clusters
+    #[arg(long)]
+    pub all: bool,
+    /// Freeze only rollouts that change one of these comma-separated namespaces, or a cluster-scoped object
+    #[arg(short, long, alias = "namespace", value_delimiter = ',', value_parser = parse_dns_label)]
+    pub namespaces: Vec<String>,
+    /// The reason, which is shown on the dashboard and in the status of waiting rollouts. At most 256 characters
+    #[arg(long, required_unless_present = "list")]
+    pub reason: Option<String>,
+    /// End the freeze after this time, such as 90m, 12h or 7d
+    #[arg(long = "for", value_parser = parse_duration, conflicts_with = "until")]
+    pub duration: Option<Duration>,
+    /// End the freeze at this time, in RFC 3339 format with a time zone offset
+    #[arg(long, value_name = "TIME", value_parser = parse_end)]
+    pub until: Option<jiff::Timestamp>,
+    /// Let expedited runs pass this freeze
+    #[arg(long)]
+    pub allow_expedite: bool,
+    /// List the freezes instead of creating one
+    #[arg(long, conflicts_with_all = ["namespaces", "reason", "duration", "until", "allow_expedite"])]
+    pub list: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct UnfreezeArguments {
+    /// Names of the freezes
+    pub names: Vec<String>,
+    /// End the freezes that have exactly this cluster selector
+    #[arg(short = 'l', long, value_parser = parse_selector)]
+    pub selector: Option<ClusterSelector>,
+    /// End all freezes
+    #[arg(long)]
+    pub all: bool,
+}
+
+fn parse_end(text: &str) -> Result<jiff::Timestamp, &'static str> {
+    text.parse()
+        .map_err(|_| "use a time such as 2030-01-07T09:00:00Z or 2030-01-07T10:00+01:00, or a duration with --for")
 }
 
 #[derive(Debug, Args)]
@@ -343,6 +393,28 @@ Examples:
         #[command(flatten)]
         options: RequiredReason,
     },
+    /// Stop all rollouts from starting updates on some or all clusters
+    ///
+    /// Takes effect at once, also for updates that an unreachable cluster has not received yet. Updates in progress,
+    /// rollbacks and drift repair continue.
+    #[command(after_help = "Examples:
+  # Freeze the production clusters until further notice
+  kubectl clusterrollout freeze -l env=prod --reason=INC-1234
+
+  # Freeze one namespace everywhere for two hours, except for expedited fixes
+  kubectl clusterrollout freeze --all -n shop --for=2h --allow-expedite --reason=INC-1234
+
+  # List the freezes
+  kubectl clusterrollout freeze --list")]
+    Freeze(FreezeArguments),
+    /// End freezes. Never deletes another policy
+    #[command(after_help = "Examples:
+  # End one freeze
+  kubectl clusterrollout unfreeze freeze-x7k2p
+
+  # End the freezes that were created with this selector
+  kubectl clusterrollout unfreeze -l env=prod")]
+    Unfreeze(UnfreezeArguments),
     /// Pause a rollout.
     ///
     /// Sets spec.paused to true. No new cluster updates are started, and the timer of the current step's pause stops.
@@ -608,7 +680,7 @@ pub(crate) struct RenderArguments {
 /// The clusters and stages of a rendered rollout.
 #[derive(Debug, Args)]
 pub(crate) struct TargetOptions {
-    /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY and !KEY, separated by commas
+    /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY and !KEY, separated by commas
     #[arg(short = 'l', long, value_delimiter = ',')]
     pub selector: Vec<String>,
     /// Comma-separated names of clusters, in update order

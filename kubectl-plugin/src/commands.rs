@@ -7,6 +7,7 @@ pub(crate) mod complete;
 pub(crate) mod dashboard;
 pub(crate) mod enroll;
 pub(crate) mod explain;
+pub(crate) mod freeze;
 pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod permissions;

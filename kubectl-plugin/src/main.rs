@@ -11,6 +11,7 @@ mod kubectl;
 mod output;
 mod port_forward;
 mod registry;
+mod selector;
 mod time;
 
 use std::process::ExitCode;
@@ -84,6 +85,8 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         }
         Command::CanI(can_i_arguments) => return can_i::run(&hub, can_i_arguments).await,
         Command::Enroll(enroll_arguments) => return enroll::run(&hub, &arguments.connection, &enroll_arguments).await,
+        Command::Freeze(options) => commands::freeze::freeze(&hub, &options).await?,
+        Command::Unfreeze(options) => commands::freeze::unfreeze(&hub, &options).await?,
         Command::Rebind(rebind_arguments) => rebind::run(&hub, &rebind_arguments).await?,
         Command::Approve { name, stage, step, options } => {
             let request = ActionRequest::Approve { stage: stage.as_deref(), step };

@@ -1,6 +1,7 @@
 //! Label selectors for `MemberCluster` objects.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -84,6 +85,27 @@ impl SelectorRequirement {
             SelectorOperator::NotIn => !has_listed_value,
             SelectorOperator::Exists => value.is_some(),
             SelectorOperator::DoesNotExist => value.is_none(),
+        }
+    }
+}
+
+/// Formats the selector as kubectl does: `env=prod,region in (eu,us)`.
+impl fmt::Display for ClusterSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let labels = self.match_labels.iter().map(|(key, value)| format!("{key}={value}"));
+        let terms: Vec<_> = labels.chain(self.match_expressions.iter().map(ToString::to_string)).collect();
+        f.write_str(&terms.join(","))
+    }
+}
+
+impl fmt::Display for SelectorRequirement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, values) = (&self.key, self.values.join(","));
+        match self.operator {
+            SelectorOperator::In => write!(f, "{key} in ({values})"),
+            SelectorOperator::NotIn => write!(f, "{key} notin ({values})"),
+            SelectorOperator::Exists => f.write_str(key),
+            SelectorOperator::DoesNotExist => write!(f, "!{key}"),
         }
     }
 }

@@ -11,6 +11,7 @@ use e2e::playground::{Options, Playground};
 use fantoccini::Locator;
 use serde_json::json;
 
+const SHOWS_FREEZE: &str = "document.body.innerText.includes('Frozen by ines: <b>INC-7 · Clusters env in (prod,qa), namespaces shop, until 2099-06-1')";
 const MEMBERS: [&str; 3] = ["prod-ap-south", "prod-eu-west", "prod-us-east"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,11 +63,18 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     playground.start_part("prod-eu-west/agent").await.unwrap();
     browser.wait_until("prod-eu-west as reachable", &format!("{row} return row.dataset.stale === 'false';")).await;
 
+    let freeze = ["freeze", "-l", "env in (prod,qa)", "-n", "shop", "--until=2099-06-15T12:00Z", "--reason=<b>INC-7"];
+    playground.plugin().ok(&[&freeze[..], &["--as=ines", "--as-group=system:masters"]].concat()).await.unwrap();
+    browser.wait_until("the freeze banner", &format!("return {SHOWS_FREEZE};")).await;
+    browser.save_screenshot("freeze").await;
+
     assert_eq!(browser.run("return window.loadedOnce === true;").await.unwrap(), json!(true), "the page was reloaded");
     url_keeps_the_view(&browser).await;
     confirm_action(&browser, "Rollback", "the demo's buttons work").await;
     let grid = "return document.querySelector('#groups canvas').ariaLabel.endsWith('1 rolled back');";
     browser.wait_until("the rollback in the grid", grid).await;
+    playground.plugin().ok(&["unfreeze", "--all"]).await.unwrap();
+    browser.wait_until("no freeze banner", "return document.getElementById('freezes').innerText === '';").await;
     let heading = browser.page.find(Locator::Css("h1")).await.unwrap().text().await.unwrap();
     assert_eq!(heading, "playground");
     playground.kill_part("controller-1").await.unwrap();
@@ -80,7 +88,7 @@ async fn url_keeps_the_view(browser: &Browser) {
     let shows = async |page: &str, rows: usize, text: &str| {
         let script = format!(
             "return document.body.dataset.page === '{page}' && document.querySelectorAll('#table tbody tr').length === {rows}
-                && document.getElementById('table').textContent.includes('{text}');"
+                && document.getElementById('table').textContent.includes('{text}') && {SHOWS_FREEZE};"
         );
         browser.wait_until(&format!("{text} in {rows} rows of the {page} page"), &script).await;
     };

@@ -96,6 +96,8 @@ fn every_example_is_tested_and_indexed() {
     let mut tested: BTreeSet<_> = WITHOUT_PROMETHEUS.iter().chain(&WITH_PROMETHEUS).map(|(file, _)| *file).collect();
     // `notifications.rs` configures these receivers.
     tested.insert("notifications-values.yaml");
+    // `freeze.rs` applies this one.
+    tested.insert("freeze.yaml");
     // `render.rs` generates and applies this one.
     tested.insert("helm.yaml");
     // `job_analysis.rs` runs this one.

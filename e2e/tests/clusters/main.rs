@@ -33,6 +33,7 @@ mod external_etcd;
 mod fakes;
 mod fault_points;
 mod fields;
+mod freeze;
 mod gates;
 mod gitops_workflow;
 mod health;

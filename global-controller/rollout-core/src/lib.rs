@@ -99,6 +99,7 @@ pub use planning::dependencies::DependencyWait;
 pub use planning::impact::{Impact, annotations_read, involves_member, member_impact};
 pub use planning::policy::{Opening, PolicyBlock};
 pub use planning::selection::{MemberSelection, select_members};
+pub use planning::withholding::Delivery;
 pub use preview::transitions::{ContentVersion, Transition, transitions};
 pub use preview::{BacktestOutcome, GateBacktest, PlanPreflight, gate_backtests, preview};
 pub use progress::reports::MemberProblem;

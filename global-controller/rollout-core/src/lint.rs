@@ -312,9 +312,12 @@ fn lint_assignments_with(decision: &Decision, inputs: &Inputs, latest_tally: Opt
     violations
 }
 
-/// Returns whether two assignments have the same intent, revision and run.
+/// Returns whether two assignments have the same revision and run, and `spec` keeps the intent or recalls an update.
 fn is_same_assignment(existing: &RolloutAssignmentSpec, spec: &RolloutAssignmentSpec) -> bool {
-    existing.intent == spec.intent && existing.revision == spec.revision && existing.rollout == spec.rollout
+    let is_recall = (existing.intent, spec.intent) == (Intent::Apply, Intent::Observe);
+    (existing.intent == spec.intent || is_recall)
+        && existing.revision == spec.revision
+        && existing.rollout == spec.rollout
 }
 
 /// Returns the objects of an assignment. An assignment of manifests does not list them itself.

@@ -11,3 +11,4 @@ mod queue;
 pub(crate) mod selection;
 pub(crate) mod stages;
 pub(crate) mod waves;
+pub(crate) mod withholding;

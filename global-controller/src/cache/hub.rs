@@ -1,7 +1,7 @@
 //! In-memory cache of the hub's rollouts, members, actions, analysis templates and policies.
 
 pub(crate) mod actions;
-pub(super) mod annotations;
+pub(crate) mod annotations;
 pub(crate) mod artifacts;
 mod dependencies;
 mod kinds;

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use crds::{Fence, Intent, RolloutAssignment};
 
-use super::{has_current_binding, manifests};
+use super::{has_current_binding, is_blocked_by_policy, manifests};
+use crate::cache::hub::HubCache;
 use crate::cache::mirror::Mirror;
 use crate::cache::mirror::build_assignment;
 
@@ -28,6 +29,8 @@ pub(super) struct Backlog {
     others: VecDeque<Unsent>,
     /// Assignments that the agent cannot take until its binding or version changes.
     withheld: Vec<Unsent>,
+    /// Updates that a policy blocks.
+    blocked: Vec<Unsent>,
 }
 
 impl Backlog {
@@ -50,10 +53,18 @@ impl Backlog {
     /// Queues the withheld assignments again.
     pub fn retry_withheld(&mut self) {
         self.others.extend(std::mem::take(&mut self.withheld));
+        self.retry_blocked();
+    }
+
+    /// Queues the blocked updates again, and returns whether there are any.
+    pub fn retry_blocked(&mut self) -> bool {
+        let has_blocked = !self.blocked.is_empty();
+        self.others.extend(std::mem::take(&mut self.blocked));
+        has_blocked
     }
 
     /// Returns the next assignments to send. Rollbacks come first and alone, so they never wait for manifests.
-    pub fn take_batch(&mut self, mirror: &Mirror, member: &str) -> Vec<RolloutAssignment> {
+    pub fn take_batch(&mut self, hub: &HubCache, mirror: &Mirror, member: &str) -> Vec<RolloutAssignment> {
         let mut batch = Vec::new();
         for queue in [&mut self.rollbacks, &mut self.others] {
             while batch.len() < MAX_BATCH
@@ -64,6 +75,8 @@ impl Backlog {
                 let Some(assignment) = stored.filter(|stored| stored.fence == unsent.fence) else { continue };
                 if !has_current_binding(mirror, member, assignment) {
                     self.withheld.push(unsent);
+                } else if is_blocked_by_policy(hub, mirror, assignment) {
+                    self.blocked.push(unsent);
                 } else if manifests::is_supported_by_agent(mirror, member, assignment) {
                     batch.push(build_assignment(assignment).to_hub(member));
                 } else {

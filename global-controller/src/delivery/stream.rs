@@ -163,6 +163,10 @@ impl<S: Subscriber> Stream<S> {
             if has_heartbeat {
                 self.last_heartbeat = Instant::now();
                 self.heartbeat_count += 1;
+                // Nothing wakes a stream when a window opens.
+                if self.backlog.retry_blocked() {
+                    self.due = self.due.max(Due::Changes);
+                }
                 if self.heartbeat_count % 2 == 1 {
                     self.due = Due::Status;
                 }
@@ -232,10 +236,10 @@ impl<S: Subscriber> Stream<S> {
     /// Returns the next assignments to send, or `None` while the mirror is reloading.
     fn take_assignments(&mut self) -> Option<Vec<RolloutAssignment>> {
         let AssignmentSource { hub, mirror, store, .. } = &self.service.source;
-        let mirror = mirror.read();
+        let (hub_cache, mirror) = (hub.read(), mirror.read());
         mirror.is_consistent().then(|| {
             self.backlog.refill(&mirror, &self.member, &hub.hub_member_name, min_epoch(store, mirror.epoch));
-            self.backlog.take_batch(&mirror, &self.member)
+            self.backlog.take_batch(&hub_cache, &mirror, &self.member)
         })
     }
 

@@ -7,7 +7,7 @@ use tower::ServiceExt as _;
 use super::*;
 use crate::common::records::put;
 use crate::testing::environment::with_timeout;
-use crate::testing::objects::{EPOCH, assignment_spec, merge, set};
+use crate::testing::objects::{EPOCH, assignment_spec, closed_policy, empty_header, merge, set};
 use crate::testing::replica::TestReplica;
 
 fn assignment(rollout: &str, epoch: i64, content: &Value) -> Op {
@@ -188,4 +188,27 @@ async fn member_is_not_confirmed_while_the_store_has_another_cluster_or_a_proble
         assert_eq!(is_confirmed(&replica.caches.mirror.read(), "m1"), expected);
     }
     replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_77_update_is_sent_only_when_the_policies_are_known_to_allow_it() {
+    let on_hub = json!({"member": "m1", "rollout": "a", "name": "a-{{cluster}}"});
+    for (recipient, on_behalf_of, name) in [("m1", Value::Null, "a"), ("hub", on_hub, "a.m1")] {
+        let assign = |intent| assignment("a", EPOCH, &json!({"intent": intent, "onBehalfOf": on_behalf_of}));
+        let replica = replica_with(vec![empty_header("a"), assign("Apply")]).await;
+        let first_event = async || next_event(&mut open(&replica, recipient).await).await.unwrap();
+        let close = |member| replica.caches.hub.update(|hub| hub.put(closed_policy(member)));
+        assert_eq!(first_event().await, "Synced", "the hub was not listed yet");
+        replica.set_rollouts(Vec::new());
+        close("m1");
+        assert_eq!(first_event().await, "Synced");
+        close("hub");
+        assert_eq!(first_event().await, name);
+        replica.caches.begin_term();
+        assert_eq!(first_event().await, "Synced", "the cache is stale");
+        close("m1");
+        replica.write(vec![assign("Rollback")]).await;
+        assert_eq!(first_event().await, name);
+        replica.close().await;
+    }
 }

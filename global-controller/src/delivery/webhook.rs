@@ -172,6 +172,10 @@ impl Pusher {
         if record.as_ref().is_some_and(|record| record.revoked.is_some()) {
             return None;
         }
+        // The stream sends the update once the policy allows it.
+        if super::is_blocked_by_policy(&hub, &mirror, assignment) {
+            return None;
+        }
         let valid_from = certificates_valid_from(record.as_ref(), object);
         let is_supported = manifests::is_supported_by_agent(&mirror, recipient, assignment);
         let has_reported = mirror.report(member, rollout).is_some_and(|entry| entry.value().fence >= assignment.fence);

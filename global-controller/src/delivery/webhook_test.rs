@@ -13,7 +13,7 @@ use super::*;
 use crate::common::keys;
 use crate::common::records::{EnrollmentRecord, put};
 use crate::testing::environment::{serve, with_timeout};
-use crate::testing::objects::{EPOCH, assignment_spec, set};
+use crate::testing::objects::{EPOCH, assignment_spec, closed_policy, empty_header, set};
 use crate::testing::replica::TestReplica;
 
 /// A fake agent with a webhook.
@@ -123,5 +123,18 @@ async fn webhook_client_requires_the_latest_enrollment() {
     });
     let generation = assign(&replica, "a", EPOCH).await;
     assert_eq!(pusher.run_until_idle().await, [generation]);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_77_blocked_update_is_not_posted() {
+    let replica = TestReplica::with_records(vec![empty_header("a")]).await;
+    replica.set_rollouts(Vec::new());
+    let mut pusher = TestPusher::new(&replica, Agent::default()).await;
+    for (closed, intent, total) in [("m1", "Apply", 0), ("m1", "Rollback", 1), ("m2", "Apply", 2)] {
+        replica.caches.hub.update(|hub| hub.put(closed_policy(closed)));
+        replica.put(keys::assignment("m1", "a"), &set(assignment_spec("m1", "a", "a"), "intent", intent)).await;
+        assert_eq!(pusher.run_until_idle().await.len(), total, "{intent} while {closed} is closed");
+    }
     replica.close().await;
 }

@@ -3,6 +3,7 @@
 //! Nothing runs without a client. Clients that watch the same page share one [`Feed`], and all pages share one thread
 //! and a time budget.
 
+mod freezes;
 mod index;
 mod pages;
 mod placement;
@@ -194,7 +195,9 @@ impl DashboardView {
 
     /// Returns the values that change constantly. They are kept out of pages, so that a heartbeat changes no page.
     fn time_event(&self, frame: Option<&Frame>) -> Update {
+        let policies = self.caches.hub.read().policies.current().clone();
         let data = json!({
+            "freezes": freezes::active_freezes(&policies, clock::now_millis()),
             "now": clock::now_millis(),
             "fleet": self.fleet,
             "leader": self.leader(),

@@ -3,6 +3,10 @@
 use crds::{ClusterScopeRollout, FINALIZER, RolloutAction};
 use serde_json::{Value, json};
 
+use crate::cache::hub::policies::HubPolicy;
+use crate::common::keys;
+use crate::common::records::{HeaderRecord, put};
+
 /// The members of the hub.
 pub(crate) const MEMBERS: [&str; 2] = ["m1", "m2"];
 /// The store's epoch.
@@ -68,4 +72,16 @@ pub(crate) fn merge(object: &mut Value, patch: &Value) {
     for (name, value) in fields {
         merge(&mut object[name], value);
     }
+}
+
+/// Returns a policy that is always closed on one member.
+pub(crate) fn closed_policy(member: &str) -> HubPolicy {
+    let spec = json!({"clusterSelector": {"matchLabels": {crds::MEMBER_LABEL: member}}, "windows": [{"kind": "Deny"}]});
+    let metadata = kube::api::ObjectMeta { name: Some("closed".to_owned()), ..Default::default() };
+    HubPolicy::parse(&metadata, &spec.to_string()).unwrap()
+}
+
+/// Returns the header of a rollout without runs, whose UID is its name.
+pub(crate) fn empty_header(name: &str) -> store::Op {
+    put(keys::header(name), &HeaderRecord::of(&rollout_core::RolloutState::new(name, name))).unwrap()
 }

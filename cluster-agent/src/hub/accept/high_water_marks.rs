@@ -73,6 +73,8 @@ impl HighWaterMarks {
             Some(mark) if is_withdrawal && mark.rollout != spec.rollout.name && mark.fence > fence => FenceCheck::Known,
             Some(mark) if mark.fence > fence => FenceCheck::Stale { seen: mark.fence },
             Some(mark) if mark.fence == fence => FenceCheck::Known,
+            // The list that set the floor omits an update that a policy withholds (rule 77).
+            None if spec.intent == Intent::Apply && current.is_some_and(|current| current < fence) => FenceCheck::Newer,
             None if self.floor > fence && current != Some(fence) && !is_withdrawal => {
                 FenceCheck::Stale { seen: self.floor }
             }
@@ -227,6 +229,7 @@ mod tests {
         assert_eq!(marks.check_fence(&spec_for_workload("old", 3), Some(fence(3))), FenceCheck::Known);
         assert_eq!(marks.check_fence(&spec_for_workload("old", 3), None), FenceCheck::Known);
         assert_eq!(marks.check_fence(&spec_for_workload("later", 10), None), FenceCheck::Newer);
+        assert_eq!(marks.check_fence(&spec_for_workload("withheld", 7), Some(fence(6))), FenceCheck::Newer);
         marks.sync(Fence::default());
         assert_eq!(marks.floor, fence(9));
     }

@@ -185,6 +185,7 @@ fn assign_apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, stage: usi
 /// the member converges, and when the run ends.
 pub(super) fn sync_policies(draft: &mut Draft<'_>, kind: CampaignKind) {
     let Some(run) = draft.run(kind).cloned() else { return };
+    recall_blocked_updates(draft, &run);
     // Only the latest run passes its list of outdated members to the next decision. While a catch-up exists, every
     // decision scans all members anyway.
     let mut outdated_policy_members =
@@ -211,6 +212,19 @@ pub(super) fn sync_policies(draft: &mut Draft<'_>, kind: CampaignKind) {
     }
 }
 
+/// Recalls the updates that agents could not apply before a `RolloutPolicy` blocked them (rule 77).
+fn recall_blocked_updates(draft: &mut Draft<'_>, run: &Run) {
+    if draft.inputs.hub.policies.is_empty() || run.is_failed_or_aborted() {
+        return;
+    }
+    let blocked = draft.dirty_records().filter(|(name, record)| draft.inputs.needs_recall(run, name, record));
+    for name in blocked.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        if draft.reserve_or_postpone(&name) {
+            build_assignment::recall(draft, run, &name);
+        }
+    }
+}
+
 /// Returns the desired policy of a member's assignment, if it differs from the current one.
 fn changed_policy(draft: &Draft<'_>, run: &Run, name: &str, record: &MemberRecord) -> Option<AssignmentPolicy> {
     let (intent, policy) = desired_policy(draft, run, name, record)?;
@@ -230,14 +244,8 @@ fn desired_policy(
         // It is unknown which assignment an unreachable member has received, so its policy is left unchanged until it
         // is reachable again.
         MemberPhase::Applying { .. } if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
-            let mut policy = run.apply_policy();
-            // Forcing a conflict would start an update that the member has rejected so far.
-            if policy.on_conflict != record.policy.on_conflict
-                && draft.inputs.policy_block(run, name, Some(record)).is_some()
-            {
-                policy.on_conflict = record.policy.on_conflict;
-            }
-            Some((Intent::Apply, policy))
+            // A new fence makes the agent start over, even if it has rejected or reverted the update.
+            draft.inputs.policy_block(run, name, Some(record)).is_none().then(|| (Intent::Apply, run.apply_policy()))
         }
         MemberPhase::Observing if in_run && run.evaluates_members() && draft.inputs.is_reachable(name) => {
             Some((Intent::Observe, run.observe_policy()))

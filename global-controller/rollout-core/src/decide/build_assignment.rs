@@ -93,6 +93,22 @@ pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, r
     push_assignment(draft, RolloutAssignmentSpec { inherited: None, retain_snapshot, ..spec });
 }
 
+/// Replaces a member's `Apply` with `Observe`. The previous state is kept, because the agent may apply in between.
+pub(super) fn recall(draft: &mut Draft<'_>, run: &Run, name: &str) {
+    let (inputs, policy) = (draft.inputs, run.observe_policy());
+    let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
+    (record.phase, record.updated, record.policy) = (MemberPhase::Observing, UpdateStatus::Yes, policy);
+    record.awaits_pod_deletion = false;
+    let mut spec = RolloutAssignmentSpec {
+        intent: Intent::Observe,
+        fence: Fence::default(),
+        expected_hash: None,
+        ..current.clone()
+    };
+    policy.write_to(&mut spec);
+    push_assignment(draft, spec);
+}
+
 /// Reissues a member's assignment with a new policy and a new assignment fence, which makes the agent start over. The
 /// member's record keeps referring to the same run.
 pub(super) fn reissue(draft: &mut Draft<'_>, name: &str, policy: AssignmentPolicy) {

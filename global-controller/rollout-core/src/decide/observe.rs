@@ -354,8 +354,12 @@ pub(super) fn update_reachability(draft: &mut Draft<'_>, kind: CampaignKind) {
             return None;
         }
         let has_reported = inputs.report(name).is_some();
-        let next =
-            record_after_reachability(record, (is_updating, has_reported), inputs.reachability(name), inputs.now);
+        let is_withheld = is_updating && draft.run(kind).is_some_and(|run| inputs.is_withheld(run, name, record));
+        let next = if is_withheld && inputs.is_reachable(name) {
+            MemberRecord { outage: Outage::Withheld, ..record.clone() }
+        } else {
+            record_after_reachability(record, (is_updating, has_reported), inputs.reachability(name), inputs.now)
+        };
         (next != *record).then(|| (name.clone(), next))
     });
     for (name, next) in updates.collect::<Vec<_>>() {
@@ -387,6 +391,11 @@ fn record_after_reachability(
         (MemberPhase::RollingBack { .. }, Reachability::Reachable) if record.outage == Outage::Ongoing => {
             next.phase = MemberPhase::RollingBack { since: now };
             next.outage = Outage::None;
+        }
+        // Another replica may have delivered the assignment already, so a report does not mean that the deadline ran.
+        (MemberPhase::Applying { .. }, _) if is_updating && record.outage == Outage::Withheld => {
+            next.phase = MemberPhase::Applying { since: now };
+            next.outage = if reachability == Reachability::Reachable { Outage::None } else { Outage::Ongoing };
         }
         // The member may never have received its assignment, so its deadline starts now.
         (MemberPhase::Applying { .. }, Reachability::Reachable)

@@ -131,7 +131,9 @@ fn deferred_suffix(deferred: &[String]) -> String {
     }
 }
 
-/// Rolls back updating members that are unreachable or lack the workload, and so may not have applied the revision yet.
+/// Rolls back updating members that are unreachable, blocked by a policy or without the workload, and so may not have
+/// applied the revision yet.
+///
 /// The revision is quarantined, so their assignment must be replaced before they act on it.
 fn roll_back_undelivered_members(draft: &mut Draft<'_>) {
     let Some(run) = draft.state.run().cloned() else { return };
@@ -142,7 +144,9 @@ fn roll_back_undelivered_members(draft: &mut Draft<'_>) {
     let is_updating = |name: &&String| draft.state.phase_of(name).is_updating();
     for name in draft.state.started_members().iter().filter(is_updating).cloned().collect::<Vec<_>>() {
         let is_unreachable = draft.inputs.is_unreachable(&name);
-        if (is_unreachable || members_without_workload.contains(&name)) && draft.reserve_member(&name) {
+        let is_withheld =
+            draft.state.members.get(&name).is_some_and(|record| draft.inputs.is_withheld(&run, &name, record));
+        if (is_unreachable || is_withheld || members_without_workload.contains(&name)) && draft.reserve_member(&name) {
             roll_back_member(draft, &run, &name, is_unreachable);
         }
     }

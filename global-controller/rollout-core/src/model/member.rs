@@ -116,6 +116,8 @@ pub enum Outage {
     None,
     /// The member is unreachable, or a new leader has not received a heartbeat from it yet.
     Ongoing,
+    /// The member is reachable, but a policy withholds its assignment (rule 77).
+    Withheld,
     /// The member has reconnected.
     Ended {
         /// The time at which the member reconnected.

@@ -110,6 +110,17 @@ impl Policies {
         self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))
     }
 
+    /// Returns the policies such that a freeze does not restrict expedited runs before its start or after its end.
+    #[must_use]
+    pub fn relax_inactive_freezes(&self, now: Millis) -> Self {
+        let is_inactive = |policy: &Arc<Policy>| policy.frozen_by.is_some() && !policy.is_closed_at(now);
+        if !self.0.iter().any(is_inactive) {
+            return self.clone();
+        }
+        let relax = |policy: &Policy| Arc::new(Policy { allow_expedite: true, ..policy.clone() });
+        self.0.iter().map(|policy| if is_inactive(policy) { relax(policy) } else { Arc::clone(policy) }).collect()
+    }
+
     /// Returns the policies with only the closed period that a decision at `time` reads, for recording. The others only
     /// tell users when a window opens.
     #[must_use]

@@ -75,7 +75,11 @@ impl Inputs {
     /// Returns why a run may not assign its revision to a member now. Holds take precedence over a freeze, and a freeze
     /// over a window.
     pub fn policy_block(&self, run: &Run, member: &str, record: Option<&MemberRecord>) -> Option<PolicyBlock> {
-        if self.hub.policies.is_empty() || record.is_some_and(|record| self.only_rolls_back(run, member, record)) {
+        if self.hub.policies.is_empty()
+            || record.is_some_and(|record| {
+                self.only_rolls_back(run, member, record) || self.missed_recall(run, member, record)
+            })
+        {
             return None;
         }
         let policies: Vec<_> = self.policies_for(run, member).collect();

@@ -445,7 +445,8 @@ fn apply_policies(
     if inputs.hub.policies.is_empty() || record.is_some_and(|record| !run.phase_of(record).is_pending()) {
         return (category, None);
     }
-    let is_next = matches!(category, MemberCategory::NotRequested | MemberCategory::Observing | MemberCategory::Ready);
+    let is_next = matches!(category, MemberCategory::NotRequested | MemberCategory::Observing | MemberCategory::Ready)
+        || (inputs.is_reachable(name) && record.is_some_and(|record| inputs.is_withheld(run, name, record)));
     let category = match is_next.then(|| inputs.policy_block(run, name, record)).flatten() {
         Some(block) if block.is_hold() => MemberCategory::PolicyHeld,
         Some(_) => MemberCategory::WindowClosed,
@@ -526,7 +527,7 @@ fn fails_at(
     };
     match record.outage {
         Outage::None => Some(at.max(leading_since + REPORT_GRACE_MILLIS)),
-        Outage::Ongoing => None,
+        Outage::Ongoing | Outage::Withheld => None,
         Outage::Ended { at: reconnected_at } => Some(at.max(reconnected_at.max(leading_since) + REPORT_GRACE_MILLIS)),
     }
 }

@@ -11,6 +11,7 @@ use proptest::sample::select;
 use rollout_core::{MemberPhase, Reachability, RunPhase, UpdateStatus, WaitingOn};
 
 use crate::simulation::metrics::{configured, no_series, of_thousand, single_value};
+use crate::simulation::policies::{closed, freeze, on_label};
 use crate::simulation::scenarios::{config, image, name, one_of, ring, stages};
 use crate::simulation::{Simulation, Spec, images};
 
@@ -885,6 +886,33 @@ proptest! {
             prop_assert_eq!(&next.state, &scenario.sim.state, "committing a decision triggered another one");
             prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
         }
+    }
+
+    #[test]
+    fn rule_77_decisions_are_sound_under_windows_and_freezes(
+        spec in staged_spec(5),
+        script in proptest::collection::vec((event(6), 0..30_u8), 0..60),
+    ) {
+        let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04"]));
+        for (event, change) in script {
+            let now = (scenario.sim.now - crate::simulation::START) / 1000;
+            match change {
+                0 => scenario.sim.set_policies([freeze()]),
+                1 => scenario.sim.set_policies([on_label("ring", "b", rollout_core::Policy { allow_expedite: true, ..freeze() })]),
+                2 => scenario.sim.set_policies([closed("windows", &[(now, now + 20), (now + 40, now + 900)])]),
+                3..=6 => scenario.sim.set_policies([]),
+                _ => {}
+            }
+            scenario.apply_event(event);
+            scenario.decide_all();
+            prop_assert_eq!(&scenario.sim.propose().state, &scenario.sim.state);
+            prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
+        }
+        scenario.sim.set_policies([]);
+        scenario.heal(6);
+        scenario.decide();
+        scenario.sim.run_to_completion();
+        assert_ended(&scenario.sim);
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod drift;
 mod drift_properties;
 mod failure;
 mod fields;
+mod freeze;
 mod from_member;
 mod gates;
 mod history;

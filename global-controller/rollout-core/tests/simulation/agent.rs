@@ -158,6 +158,9 @@ impl Simulation {
         let reachable = self.inputs().reachability(member) == rollout_core::Reachability::Reachable;
         let Some(assignment) = self.assignments.get(member).filter(|_| reachable) else { return false };
         let spec = assignment.spec.clone();
+        if self.is_withheld(&spec) {
+            return false;
+        }
         let outcome = self.agents[member].outcome(&spec);
         let unchanged = self.reports.get(member).is_some_and(|report| {
             let agent = &self.agents[member];
@@ -170,6 +173,18 @@ impl Simulation {
             self.send_report(member, outcome);
         }
         !unchanged
+    }
+
+    /// Returns true if the agent does not have the assignment, and a policy keeps the hub from sending it.
+    fn is_withheld(&self, assignment: &RolloutAssignmentSpec) -> bool {
+        let name = &assignment.member;
+        let delivery = rollout_core::Delivery { assignment, report: self.reports.get(name), state: &self.state };
+        self.agents[name].assignment.as_ref().is_none_or(|local| local.spec.fence != assignment.fence)
+            && delivery.starts_update()
+            && self
+                .members
+                .get(name)
+                .is_some_and(|member| delivery.is_blocked(&self.hub.policies, member.clone(), self.now))
     }
 
     /// Expires the progress deadline on the agent's own clock, whether or not the member is reachable. The agent

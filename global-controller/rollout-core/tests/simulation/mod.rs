@@ -275,7 +275,7 @@ impl Simulation {
 
     pub fn inputs(&self) -> Inputs {
         let (desired, mut hub) = (self.desired(), self.hub.facts());
-        hub.policies = hub.policies.relevant_to(&self.state, &desired);
+        hub.policies = hub.policies.relevant_to(&self.state, &desired).relax_inactive_freezes(self.now);
         Inputs {
             batch_size: self.batch_size,
             now: self.now,

@@ -2,7 +2,7 @@
 
 import { loadSession, logIn } from "./actions.js";
 import { drawChanges } from "./changes.js";
-import { absoluteTime, byId, changedLink, currentView, duration, refreshRelativeTimes, setData, setNote, setText, setTooltip } from "./common.js";
+import { absoluteTime, byId, changedLink, currentView, duration, element, group, patch, plural, refreshRelativeTimes, setData, setNote, setText, setTooltip } from "./common.js";
 import { drawHistory } from "./history.js";
 import { drawPage } from "./pages.js";
 import { showRun } from "./run.js";
@@ -61,6 +61,7 @@ function draw() {
   const problem = page?.error ?? error?.message;
   setNote(byId("page-note"), problem ? `Unable to load this page: ${problem}` : data ? "" : "Loading…");
   drawHeader(data?.fleet);
+  drawFreezes(error?.status < 500 ? null : stream.time?.freezes);
   drawPage(route.page, route.page === "run" ? null : data);
   drawChanges(data?.cluster?.name);
   setData(document.body, { connection: stream.connection, page: data ? route.page : "" });
@@ -86,6 +87,18 @@ function drawHeader(members) {
   if (byId("stale-banner").hidden === isLost) byId("stale-banner").hidden = !isLost;
   const warning = isLost ? "Stale" : members?.unreachable > 0 && `${members.unreachable} unreachable`;
   document.title = [warning, route.title, time?.fleet, "ClusterRollout"].filter(Boolean).join(" · ");
+}
+
+function drawFreezes(freezes) {
+  const banners = (freezes?.items ?? []).map(({ name, author, reason, selector, namespaces, end, allowExpedite }) => {
+    const scope = `${selector ? `Clusters ${selector}` : "All clusters"}, ${namespaces ? `namespaces ${namespaces}` : "all namespaces"}`;
+    const until = end === null ? "until unfrozen" : `until ${absoluteTime(end)}`;
+    const details = `${scope}, ${until} (${name}). Rollbacks ${allowExpedite ? "and expedited runs " : ""}pass this freeze.`;
+    return group("p", "banner", element("strong", "", `Frozen${author ? ` by ${author}` : ""}: ${reason}`), " · ", details);
+  });
+  const omitted = (freezes?.total ?? 0) - banners.length;
+  if (omitted > 0) banners.push(element("p", "banner", `${plural(omitted, "more freeze")}. To list them, run: kubectl clusterrollout freeze --list`));
+  patch(byId("freezes"), ...banners);
 }
 
 function membersText({ total, unreachable, unknown }) {

@@ -1,0 +1,119 @@
+//! Applies the policies to updates that are assigned but have not started (rule 77).
+//!
+//! Delivery and decisions use the same check, so that no deadline runs for an assignment that is not sent.
+
+use std::sync::Arc;
+
+use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
+
+use crate::{
+    Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberPhase, MemberRecord, Millis, Outage, Policies,
+    ReceivedAlerts, RolloutState, Run, Samples, UpdateStatus,
+};
+
+/// An assignment that a replica is about to send.
+#[derive(Clone, Copy, Debug)]
+pub struct Delivery<'a> {
+    /// The assignment as it is stored.
+    pub assignment: &'a RolloutAssignmentSpec,
+    /// The member's latest report for the rollout, under any fence.
+    pub report: Option<&'a RolloutAssignmentStatus>,
+    /// The state of the rollout.
+    pub state: &'a RolloutState,
+}
+
+impl Delivery<'_> {
+    fn record(&self) -> Option<&MemberRecord> {
+        self.state.members.get(&self.assignment.member)
+    }
+
+    /// Returns whether sending the assignment can start an update. No other assignment is ever withheld.
+    pub fn starts_update(&self) -> bool {
+        self.assignment.intent == Intent::Apply
+            && self.record().is_none_or(|record| !has_started(self.assignment, self.report, record))
+    }
+
+    /// Returns whether the leader has stopped the member's deadline, because the member is unreachable or blocked.
+    pub fn is_suspended(&self) -> bool {
+        self.record().is_none_or(|record| matches!(record.outage, Outage::Ongoing | Outage::Withheld))
+    }
+
+    /// Returns whether a policy blocks the update at `now`. Only the labels and annotations of `member` are read.
+    pub fn is_blocked(&self, policies: &Policies, member: MemberInfo, now: Millis) -> bool {
+        let name = &self.assignment.member;
+        let mut runs = self.state.latest.iter().chain(&self.state.catch_up).map(|campaign| &campaign.run);
+        let Some(run) = runs.find(|run| run.number == self.assignment.rollout.run) else {
+            // The namespaces of a superseded run are not known, and nothing waits for its assignments.
+            let mut selecting = policies.0.iter().filter(|policy| policy.selects(name, &member.labels));
+            return selecting.any(|policy| policy.problem.is_some() || policy.is_closed_at(now));
+        };
+        let inputs = Inputs {
+            now,
+            members: [(name.clone(), member)].into_iter().collect(),
+            hub: HubInfo { policies: policies.relax_inactive_freezes(now), ..HubInfo::default() },
+            // The policies do not read the rest for an assigned member.
+            desired: DesiredState::Deleted { generation: 0 },
+            assignments: Map::new(),
+            reports: Map::new(),
+            claims: Claims::default(),
+            actions: Vec::new(),
+            samples: Samples::new(),
+            alerts: ReceivedAlerts::new(),
+            gates: Arc::default(),
+            batch_size: 1,
+            hub_fresh: true,
+            leading_since: 0,
+            recovery: None,
+        };
+        inputs.policy_block(run, name, self.record()).is_some()
+    }
+}
+
+impl Inputs {
+    /// Returns whether a policy blocks an update that the run has assigned and the agent is not known to have started.
+    pub(crate) fn is_withheld(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+        matches!(run.phase_of(record), MemberPhase::Applying { .. })
+            && self.policy_block(run, member, Some(record)).is_some()
+            && self.assignments.get(member).is_some_and(|spec| !has_started(spec, self.reports.get(member), record))
+    }
+
+    /// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
+    pub(crate) fn needs_recall(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+        self.is_withheld(run, member, record)
+            && self.is_reachable(member)
+            && self.reports.get(member).is_some_and(is_obstructed)
+    }
+
+    /// Returns whether the agent applied the run's update just before it was recalled. The member must then be assigned
+    /// again, so that it is evaluated.
+    pub(crate) fn missed_recall(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
+        let was_assigned = record.run == run.number && record.stage.is_some();
+        was_assigned
+            && self.report(member).is_some_and(|(spec, report)| {
+                spec.intent == Intent::Observe && spec.rollout.run == run.number && has_applied(spec, report)
+            })
+    }
+}
+
+/// Returns whether the agent is known to have acted on an `Apply` assignment, or on an earlier issue of it.
+fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentStatus>, record: &MemberRecord) -> bool {
+    match report {
+        _ if matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. }) => true,
+        Some(report) if has_applied(spec, report) => true,
+        Some(report) if report.fence == spec.fence => !is_obstructed(report),
+        // Every `Apply` follows an `Observed` report, so this progress is not that of another update.
+        Some(report) if report.fence.epoch == spec.fence.epoch => report.outcome == ReportOutcome::Progressing,
+        // After a store loss, the record is rebuilt from the member's own copy.
+        _ => record.updated == UpdateStatus::Yes,
+    }
+}
+
+fn has_applied(spec: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {
+    report.applied_hash.is_some() && report.applied_hash == spec.content_hash()
+}
+
+/// Returns whether the agent could apply nothing, and will apply the assignment as soon as it can.
+fn is_obstructed(report: &RolloutAssignmentStatus) -> bool {
+    matches!(report.outcome, ReportOutcome::Rejected | ReportOutcome::WorkloadMissing | ReportOutcome::ManagedByGitOps)
+        && !report.cause.as_ref().is_some_and(|cause| cause.partially_applied)
+}
