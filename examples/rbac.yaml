@@ -10,7 +10,7 @@ rules:
   resources: [rolloutactions]
   verbs: [get, list, watch, create]
 - apiGroups: [rollout.example.com]
-  resources: [rolloutanalysistemplates, rolloutpolicies]
+  resources: [rolloutanalysistemplates, rolloutpolicies, rolloutstrategies]
   verbs: [get, list, watch]
 ---
 # What one team may do in the namespace shop of the member clusters.

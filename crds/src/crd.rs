@@ -5,33 +5,35 @@ use kube::CustomResourceExt;
 
 use crate::{
     ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAnalysisTemplate, RolloutAssignment, RolloutPolicy,
-    short_sha256,
+    RolloutStrategy, short_sha256,
 };
 
 /// The annotation that holds a CRD's release version and content hash, such as "0.1.0+7a5c01e2".
 const RELEASE_ANNOTATION: &str = "rollout.example.com/release";
 
 /// Returns all CRDs with their file names: the hub's CRDs first, then the members' CRD.
-pub fn all() -> [(&'static str, CustomResourceDefinition); 6] {
-    let [rollouts, members, actions, templates, policies] = for_hub();
+pub fn all() -> [(&'static str, CustomResourceDefinition); 7] {
+    let [rollouts, members, actions, templates, policies, strategies] = for_hub();
     [
         ("clusterscoperollouts.yaml", rollouts),
         ("memberclusters.yaml", members),
         ("rolloutactions.yaml", actions),
         ("rolloutanalysistemplates.yaml", templates),
         ("rolloutpolicies.yaml", policies),
+        ("rolloutstrategies.yaml", strategies),
         ("rolloutassignments.yaml", for_member()),
     ]
 }
 
 /// Returns the CRDs that are installed on the hub.
-pub fn for_hub() -> [CustomResourceDefinition; 5] {
+pub fn for_hub() -> [CustomResourceDefinition; 6] {
     [
         ClusterScopeRollout::crd(),
         MemberCluster::crd(),
         RolloutAction::crd(),
         RolloutAnalysisTemplate::crd(),
         RolloutPolicy::crd(),
+        RolloutStrategy::crd(),
     ]
     .map(with_release_annotation)
 }

@@ -93,12 +93,12 @@ pub use v1alpha1::payload::{Content, FullPayload, Payload, Revision};
 pub use v1alpha1::policy::*;
 pub use v1alpha1::rollout::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, OnNewRevision, Rollback, RollbackMode,
-    RollbackScope, RolloutStrategy, WaveOrder, spec_hash,
+    RollbackScope, RolloutStrategy, RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,
 };
 pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};
 pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirement};
 pub use v1alpha1::stage::{IMPLICIT_STAGE, Stage};
 pub use v1alpha1::status::{
-    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, PinnedTemplate, RollbackStatus,
-    StagePhase, StageStatus, Verdict, WaitingOn as WaitingOnStatus,
+    ClusterScopeRolloutStatus, ClusterStatus, Counts, GateMode, GateStatus, Phase, PinnedStrategy, PinnedTemplate,
+    RollbackStatus, StagePhase, StageStatus, Verdict, WaitingOn as WaitingOnStatus,
 };

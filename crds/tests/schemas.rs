@@ -90,11 +90,16 @@ fn crds_are_cluster_scoped_with_status_and_short_names() {
         ("RolloutAction", "ra"),
         ("RolloutAnalysisTemplate", "roat"),
         ("RolloutPolicy", "ropol"),
+        ("RolloutStrategy", "rostrat"),
         ("RolloutAssignment", "roas"),
     ];
     assert_eq!(
         found,
-        expected.map(|(kind, short)| (kind.to_owned(), short.to_owned(), !matches!(short, "roat" | "ropol")))
+        expected.map(|(kind, short)| (
+            kind.to_owned(),
+            short.to_owned(),
+            !matches!(short, "roat" | "ropol" | "rostrat")
+        ))
     );
 }
 

@@ -31,11 +31,19 @@ fn minimal_rollout_parses_with_defaults() {
     let spec = crds::yaml::from_str::<ClusterScopeRollout>(MINIMAL_ROLLOUT).unwrap().spec;
     assert_eq!(spec.target_clusters, ["prod-us-east", "prod-us-west"]);
     assert_eq!((spec.workload, spec.cluster_selector, spec.paused), (None, None, false));
-    let steps: Vec<(i32, Option<Seconds>)> =
-        spec.rollout_strategy.canary.unwrap().steps.iter().map(|step| (step.set_weight, step.pause)).collect();
+    let steps: Vec<(i32, Option<Seconds>)> = spec
+        .rollout_strategy
+        .clone()
+        .unwrap()
+        .canary
+        .unwrap()
+        .steps
+        .iter()
+        .map(|step| (step.set_weight, step.pause))
+        .collect();
     assert_eq!(steps, [(10, Some(Seconds(300))), (50, None)]);
-    assert_eq!(spec.rollout_strategy.max_concurrency, IntOrPercent::Percent(10));
-    assert_eq!(spec.rollout_strategy.progress_deadline_seconds, 600);
+    assert_eq!(spec.rollout_strategy.as_ref().unwrap().max_concurrency, IntOrPercent::Percent(10));
+    assert_eq!(spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
 }
 
 #[test]

@@ -693,6 +693,9 @@ pub(crate) struct TargetOptions {
     /// Comma-separated stages that wait for a manual approval
     #[arg(long, value_name = "STAGES", value_delimiter = ',')]
     pub approval_before: Vec<String>,
+    /// Name of a shared strategy on the hub to reference, instead of writing steps or stages
+    #[arg(long, value_name = "NAME", value_parser = parse_dns_label, conflicts_with_all = ["stages", "approval_before", "update"])]
+    pub strategy: Option<String>,
 }
 
 /// Options that `render` passes to `helm template`.

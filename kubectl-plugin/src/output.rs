@@ -42,6 +42,10 @@ pub(crate) fn format_notes(
     let queued = status.queued_revision.as_ref().zip(status.revision.as_ref());
     let outdated = status.analysis_templates.iter().find(|template| template.outdated);
     let notes = [
+        status.strategy.as_ref().map(|strategy| {
+            let suffix = if strategy.outdated { " has changed since it was pinned" } else { "" };
+            format!("strategy {}{suffix}", sanitize_line(&strategy.name))
+        }),
         queued.map(|(queued, running)| format!("revision {} is queued behind {}", queued.short(), running.short())),
         status.expedited_by.as_ref().map(|author| format!("expedited by {}", sanitize_line(author))),
         outdated.map(|template| format!("template {} has changed since it was pinned", sanitize_line(&template.name))),

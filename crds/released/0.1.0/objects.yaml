@@ -5599,6 +5599,25 @@ spec:
   - {kind: Deny, start: "2027-11-25T00:00:00Z", end: "2027-11-30T00:00:00Z", description: Sale}
 ---
 apiVersion: rollout.example.com/v1alpha1
+kind: RolloutStrategy
+metadata:
+  name: standard
+spec:
+  onNewRevision: Queue
+  stages:
+  - name: staging
+    clusterSelector: {matchLabels: {env: staging}}
+    maxConcurrency: "100%"
+    soak: 1h
+    analysis: {templates: [{templateName: smoke}]}
+  - name: prod
+    clusterSelector: {matchLabels: {env: prod}}
+    approvalBefore: Required
+    maxConcurrency: 2
+    maxFailures: 1
+    steps: [{setWeight: 10, pause: 15m}]
+---
+apiVersion: rollout.example.com/v1alpha1
 kind: RolloutAnalysisTemplate
 metadata:
   name: http

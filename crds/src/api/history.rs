@@ -55,6 +55,9 @@ pub struct RunSummary {
     /// The user who expedited the run, followed by the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expedited_by: Option<String>,
+    /// The name of the `RolloutStrategy` that the run followed. Unset for an inline strategy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strategy: Option<String>,
 }
 
 /// The outcome of a run.

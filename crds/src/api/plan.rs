@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Approval, ClusterScopeRollout, MemberCluster, ObjectRef, Revision, RolloutAnalysisTemplate, Verdict,
-    WaitingOnStatus,
+    Approval, ClusterScopeRollout, MemberCluster, ObjectRef, Revision, RolloutAnalysisTemplate, RolloutStrategy,
+    Verdict, WaitingOnStatus,
 };
 
 /// A request for the plan of a rollout.
@@ -25,6 +25,9 @@ pub struct PlanRequest {
     /// hub, or is added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub templates: Vec<RolloutAnalysisTemplate>,
+    /// Strategies that would be applied together with the rollout, in the same way as `templates`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub strategies: Vec<RolloutStrategy>,
     /// The length of the period to back-test the gates against, in seconds: 60 to 2592000 (30 days). If unset, no
     /// back-test runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]

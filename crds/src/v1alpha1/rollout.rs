@@ -50,6 +50,7 @@ use crate::{
 #[x_kube(validation = Rule::new("!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))").message("overrides may only set images for containers that are listed in workload.images").reason(Reason::FieldValueInvalid).field_path(".overrides"))]
 #[x_kube(validation = Rule::new("!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))").message("artifact is mutually exclusive with workload and manifests; if undo set the other field, use kubectl replace").reason(Reason::FieldValueInvalid).field_path(".artifact"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("artifact cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".artifact"))]
+#[x_kube(validation = Rule::new("has(self.rolloutStrategy) != has(self.strategyRef)").message("exactly one of rolloutStrategy and strategyRef is required").reason(Reason::FieldValueInvalid).field_path(".rolloutStrategy"))]
 pub struct ClusterScopeRolloutSpec {
     /// The names of the `MemberCluster` objects to update, in order, so the first ones are the canaries. Clusters
     /// selected by clusterSelector follow, ordered by name. If a named `MemberCluster` does not exist, the rollout
@@ -114,8 +115,14 @@ pub struct ClusterScopeRolloutSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "variables_schema")]
     pub substitute: BTreeMap<String, String>,
-    /// How the change progresses across the clusters.
-    pub rollout_strategy: RolloutStrategy,
+    /// How the change progresses across the clusters. Exactly one of rolloutStrategy and strategyRef is required.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout_strategy: Option<RolloutStrategySpec>,
+    /// The RolloutStrategy to follow instead of an inline rolloutStrategy. A run pins the strategy when it starts.
+    /// Setting, changing or removing the reference during a run starts the revision again from the first stage, and
+    /// pending approvals stay pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strategy_ref: Option<StrategyReference>,
     /// The metrics that are measured during each pause and the soak, and their success conditions. If unset, the
     /// controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it restarts
     /// the current pause.
@@ -150,6 +157,22 @@ pub struct ClusterScopeRolloutSpec {
     pub revision_history_limit: i32,
 }
 
+/// A reference to a RolloutStrategy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StrategyReference {
+    /// The metadata.name of the RolloutStrategy.
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+}
+
+impl ClusterScopeRollout {
+    /// Returns what happens when the payload changes during a run. For a referenced strategy, the status has the value.
+    pub fn on_new_revision(&self) -> OnNewRevision {
+        let pinned = self.status.as_ref().and_then(|status| Some(status.strategy.as_ref()?.on_new_revision));
+        pinned.or(self.spec.rollout_strategy.as_ref().map(|inline| inline.on_new_revision)).unwrap_or_default()
+    }
+}
+
 /// A reference to a rollout that must succeed first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Dependency {
@@ -179,11 +202,24 @@ fn is_default_history_limit(limit: &i32) -> bool {
 }
 
 /// How a change progresses across the clusters.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, CustomResource, Serialize, Deserialize, KubeSchema)]
+#[kube(
+    group = "rollout.example.com",
+    version = "v1alpha1",
+    kind = "RolloutStrategy",
+    plural = "rolloutstrategies",
+    shortname = "rostrat",
+    category = "rollouts",
+    derive = "PartialEq",
+    doc = "A RolloutStrategy is a strategy that rollouts reference in strategyRef, and that a RolloutPolicy can require. A run pins its strategy when it starts, so editing or deleting a strategy does not affect a run in progress.",
+    validation = Rule::new("self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 63").message("metadata.name must be a DNS label of at most 63 characters").reason(Reason::FieldValueInvalid),
+    printcolumn(name = "Generation", type_ = "integer", json_path = ".metadata.generation", description = "Generation that a new run pins"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.minReadySeconds < self.progressDeadlineSeconds").message("minReadySeconds must be less than progressDeadlineSeconds").reason(Reason::FieldValueInvalid).field_path(".minReadySeconds"))]
 #[x_kube(validation = Rule::new("has(self.canary) != has(self.stages)").message("exactly one of canary and stages is required").reason(Reason::FieldValueInvalid))]
-pub struct RolloutStrategy {
+pub struct RolloutStrategySpec {
     /// The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
@@ -353,6 +389,25 @@ pub enum RollbackScope {
     Fleet,
     /// Only the failed clusters.
     Member,
+}
+
+/// The defaults of all fields, with neither `canary` nor `stages`.
+impl Default for RolloutStrategySpec {
+    fn default() -> Self {
+        Self {
+            canary: None,
+            stages: Vec::new(),
+            on_new_revision: OnNewRevision::default(),
+            order: None,
+            max_concurrency: default_max_concurrency(),
+            max_failures: default_max_failures(),
+            failure_tolerance: FailureTolerance::default(),
+            max_unreachable: default_max_failures(),
+            progress_deadline_seconds: default_progress_deadline(),
+            unhealthy_grace_period_seconds: default_unhealthy_grace_period(),
+            min_ready_seconds: 0,
+        }
+    }
 }
 
 impl Default for Rollback {

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, Time}
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Approval, Revision};
+use crate::{Approval, OnNewRevision, Revision};
 
 /// The most recently observed state of the rollout. Its size is bounded; the controller serves the state of every
 /// cluster over HTTP.
@@ -72,6 +72,13 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub expedited_by: Option<String>,
+    /// The RolloutStrategy that the run has pinned. Unset for an inline strategy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strategy: Option<PinnedStrategy>,
+    /// Whether the strategy in strategyRef has approvals. Changing the reference or the clusters, and deleting the
+    /// rollout, then require the approve verb.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strategy_has_approvals: bool,
     /// The RolloutAnalysisTemplates that the run has pinned, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 136), extend("x-kubernetes-list-type" = "atomic"))]
@@ -314,6 +321,27 @@ pub struct GateStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(max = 1024)), extend("x-kubernetes-list-type" = "atomic"))]
     pub warnings: Vec<String>,
+}
+
+/// The version of a RolloutStrategy that a run follows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PinnedStrategy {
+    /// The name of the strategy.
+    #[schemars(length(max = 63))]
+    pub name: String,
+    /// The metadata.generation of the pinned version.
+    pub generation: i64,
+    /// Whether the strategy has been edited or deleted since it was pinned.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated: bool,
+    /// The onNewRevision of the pinned version.
+    pub on_new_revision: OnNewRevision,
+    /// The hash of the targetClusters and clusterSelector for which the run satisfies a policy that requires the
+    /// strategy. The controller reads it after a store loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub selection_hash: Option<String>,
 }
 
 /// The version of a RolloutAnalysisTemplate that a run uses.

@@ -21,8 +21,14 @@ const AGENT: &str = "cluster-agent";
 const PLUGIN: &str = "kubectl-clusterrollout";
 const CHARTS: [&str; 2] = ["rollout-hub", "rollout-member"];
 /// The hub's CRDs.
-const HUB_CRDS: [&str; 5] =
-    ["clusterscoperollouts", "memberclusters", "rolloutactions", "rolloutanalysistemplates", "rolloutpolicies"];
+const HUB_CRDS: [&str; 6] = [
+    "clusterscoperollouts",
+    "memberclusters",
+    "rolloutactions",
+    "rolloutanalysistemplates",
+    "rolloutpolicies",
+    "rolloutstrategies",
+];
 
 /// Build release images and artifacts without a container engine.
 #[derive(Parser)]

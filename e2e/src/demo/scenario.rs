@@ -102,8 +102,8 @@ mod tests {
             |scenario: &Scenario| crds::yaml::from_str::<crds::ClusterScopeRollout>(&scenario.manifest).unwrap();
         let (good, bad) = (parse(&Scenario::good()), parse(&Scenario::never_ready()));
         assert_eq!(good.metadata.name, parse(&Scenario::failing_requests()).metadata.name);
-        assert_eq!(good.spec.rollout_strategy.progress_deadline_seconds, 600);
-        assert_eq!(bad.spec.rollout_strategy.progress_deadline_seconds, 15);
+        assert_eq!(good.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 600);
+        assert_eq!(bad.spec.rollout_strategy.as_ref().unwrap().progress_deadline_seconds, 15);
         assert_eq!(good.metadata.name, bad.metadata.name, "both scenarios must use the same rollout");
     }
 }

@@ -77,7 +77,7 @@ impl<'a> Installation<'a> {
         try_join_all(controllers.iter().map(|controller| controller.slot.wait_until_ready())).await?;
         hub.kubectl()
             .wait_for_resources(&[
-                "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates,rolloutpolicies",
+                "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates,rolloutpolicies,rolloutstrategies",
             ])
             .await?;
         let leader = self.fleet.leader().await?.id.unwrap_or_default();

@@ -102,6 +102,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("helm.yaml");
     // `job_analysis.rs` runs this one.
     tested.insert("job-analysis.yaml");
+    // `strategies.rs` runs this one.
+    tested.insert("required-strategy.yaml");
     // `web_analysis.rs` runs this one.
     tested.insert("web-analysis.yaml");
     // `rings.rs` runs these.

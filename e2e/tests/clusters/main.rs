@@ -68,6 +68,7 @@ mod rings;
 mod rollback;
 mod secrets;
 mod stages;
+mod strategies;
 mod teams;
 mod templates;
 mod ten_members;

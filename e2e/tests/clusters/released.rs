@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use crate::common::cluster;
 
-const KINDS: &str = "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates,rolloutpolicies";
+const KINDS: &str =
+    "clusterscoperollouts,memberclusters,rolloutactions,rolloutanalysistemplates,rolloutpolicies,rolloutstrategies";
 
 /// Returns the specs of all objects, by kind and name.
 async fn specs(kubectl: &Kubectl) -> BTreeMap<String, Value> {
@@ -36,10 +37,11 @@ async fn objects_from_earlier_releases_stay_intact_and_writable() {
             "rolloutactions.yaml",
             "rolloutanalysistemplates.yaml",
             "rolloutpolicies.yaml",
+            "rolloutstrategies.yaml",
         ] {
             kubectl.apply_server_side(&file(name)).await.unwrap();
         }
-        kubectl.wait_for_resources(&["csro", "mc", "ra", "roat", "ropol"]).await.unwrap();
+        kubectl.wait_for_resources(&["csro", "mc", "ra", "roat", "ropol", "rostrat"]).await.unwrap();
         kubectl.apply_server_side(&file("objects.yaml")).await.unwrap();
         let before = specs(&kubectl).await;
         assert!(before.len() > 20, "{} objects", before.len());

@@ -38,6 +38,7 @@ mod assign;
 mod authors;
 mod build_assignment;
 mod claims;
+mod coverage;
 mod deletion;
 mod domains;
 mod draft;

@@ -91,6 +91,7 @@ pub use model::size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERR
 pub use model::stability::Stability;
 pub use model::stage_progress::StageProgress;
 pub use model::state::{Header, Hold, LastSuccess, RolloutState};
+pub use model::strategy::{Coverage, NamedStrategy, strategy_key};
 pub use model::target::{Target, TargetError};
 pub use model::templates::{AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences};
 pub use persistent_map::{Map, MapEntry};
@@ -110,6 +111,7 @@ pub use status::changes::attribute_change;
 pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
 pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
 pub use status::{ConditionSummary, Summary, summarize};
+pub use validate::strategy::resolve_references;
 pub use validate::templates::resolve_templates;
 pub use validate::{validate, validate_with_artifact};
 

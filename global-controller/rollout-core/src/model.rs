@@ -26,6 +26,7 @@ pub(crate) mod size;
 pub(crate) mod stability;
 pub(crate) mod stage_progress;
 pub(crate) mod state;
+pub(crate) mod strategy;
 pub(crate) mod target;
 pub(crate) mod templates;
 pub(crate) mod variables;

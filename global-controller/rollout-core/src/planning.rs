@@ -10,5 +10,6 @@ pub(crate) mod policy;
 mod queue;
 pub(crate) mod selection;
 pub(crate) mod stages;
+pub(crate) mod strategy;
 pub(crate) mod waves;
 pub(crate) mod withholding;

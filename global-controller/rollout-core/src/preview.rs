@@ -74,10 +74,14 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     if let Some(run) = state.run_ahead_of_queue(&with_rollout(inputs, rollout)) {
         plan.notes.push(format!("the revision is queued until run {} ends (onNewRevision: Queue)", run.number));
     }
+    plan.notes.extend(strategy_notes(state, rollout, &waves, inputs));
     let is_in_progress = |run: &&Run| run.is_progressing() && run.revision == payload.revision;
     if let Some(run) = state.run().filter(is_in_progress).filter(|run| rollout.has_newer_templates(&run.pipeline)) {
-        plan.notes
-            .push(format!("run {} keeps the earlier templates that it has pinned, unless it is retried", run.number));
+        let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
+        plan.notes.push(format!(
+            "run {} keeps the earlier {strategy}templates that it has pinned, unless it is retried",
+            run.number
+        ));
     }
     if rollout.window_seconds > 0 {
         let window = format::duration(rollout.window_seconds.into());
@@ -122,16 +126,17 @@ fn plan_waves(rollout: &Rollout, payload: &Payload, members: &[String], inputs: 
     let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
     let (records, mut waves) = (Map::new(), Vec::new());
     campaign.count_stages(&records, inputs);
+    campaign.protect_stages(&records, inputs);
     for (index, stage) in rollout.pipeline.stages.iter().enumerate() {
         campaign.run.enter_stage(index);
         // The plan is ordered by stage.
         let members: Arc<[String]> =
             campaign.unstarted_members().iter().take(campaign.run.stage().members).cloned().collect();
-        let steps = stage.steps.len() + usize::from(campaign.run.strategy.has_implicit_step());
+        let steps = campaign.run.strategy.steps.len() + usize::from(campaign.run.strategy.has_implicit_step());
         for step in (0..steps).filter(|_| !members.is_empty()) {
             campaign.run.step = step;
             if step + 1 == steps && stage.soak_seconds > campaign.run.pause_seconds() {
-                campaign.run.step = stage.steps.len();
+                campaign.run.step = campaign.run.strategy.steps.len();
             }
             let start = campaign.run.stage().started;
             let end = start + campaign.grow_stage(step_size(&campaign.run), &records, inputs);
@@ -141,10 +146,30 @@ fn plan_waves(rollout: &Rollout, payload: &Payload, members: &[String], inputs: 
     waves
 }
 
+/// Describes the referenced strategy, and what it means for the latest run.
+fn strategy_notes(state: &RolloutState, rollout: &Rollout, waves: &[Wave], inputs: &Inputs) -> Vec<String> {
+    let named = rollout.pipeline.strategy_name().map(|name| format!("the steps are those of RolloutStrategy {name}"));
+    let restart = "the revision starts again from the beginning of the strategy, and pending approvals stay pending";
+    let added = waves
+        .iter()
+        .map(|wave| &wave.run)
+        .filter(|run| run.strategy.steps.get(run.step).is_some_and(|step| step.retained));
+    let added = added.map(|run| {
+        format!(
+            "an approval precedes the first step{}: a policy requires the strategy, and the rollout does not start with its canary clusters",
+            format::in_stage(run.stage_name())
+        )
+    });
+    named.into_iter().chain(state.needs_restart(rollout, inputs).then(|| restart.to_owned())).chain(added).collect()
+}
+
 /// Adds what a user may not expect of the stages: empty ones, unmatched members, and names that have no effect.
 fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
     if let Some(stage) = run.empty_stage().filter(|_| plan.waiting_on.is_none()) {
-        plan.waiting_on = Some(WaitingOn::StageEmpty { stage: stage.name.clone() }.status(&plan.name, inputs));
+        plan.waiting_on = Some(
+            WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() }
+                .status(&plan.name, inputs),
+        );
     }
     for (index, stage) in run.pipeline.stages.iter().enumerate() {
         let name = &stage.name;

@@ -24,8 +24,8 @@ use crate::planning::approvals::Position;
 use crate::planning::catch_up::catch_up_after_failure;
 use crate::planning::waves::step_size;
 use crate::{
-    Campaign, Header, Hold, Inputs, LastSuccess, MemberPhase, MemberRecord, Payload, Recovery, Rollout, RolloutState,
-    Run, RunPhase, StageProgress, Step, Strategy, Weight, select_members,
+    Campaign, Coverage, Header, Hold, Inputs, LastSuccess, MemberPhase, MemberRecord, Payload, Recovery, Rollout,
+    RolloutState, Run, RunPhase, StageProgress, Step, Strategy, Weight, select_members,
 };
 
 pub(crate) use member::{AdoptedMember, adopt_member};
@@ -116,6 +116,7 @@ pub(crate) fn adopt_state(state: &RolloutState, recovery: &Recovery, inputs: &In
 /// started a later run. A revision that either source quarantines stays quarantined.
 fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
     header.settled_run_peak = header.settled_run_peak.max(status.settled_run.min(status.run));
+    header.strategy_has_approvals |= status.strategy_has_approvals;
     // The store may have started a rollback after success that the status does not show yet.
     let is_outdated = status
         .rollback
@@ -131,6 +132,7 @@ fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
             status.accepted_revision.clone().or(stored.clone().filter(|stored| !is_quarantined(stored)));
         if header.accepted_revision != stored {
             header.accepted_stages.clear();
+            header.accepted_coverage = None;
         }
     }
     for revision in &status.quarantined_revisions {
@@ -183,6 +185,7 @@ fn recover_last_success(header: &mut Header, run: &Run, status: &ClusterScopeRol
     });
     if run.phase == RunPhase::Succeeded {
         header.accepted_stages = run.succeeded_stages();
+        header.accepted_coverage.clone_from(&run.coverage);
     }
 }
 
@@ -271,6 +274,7 @@ impl RecoverySources<'_> {
             strategy: self.rollout.map(Strategy::of).unwrap_or_default(),
             changed_members: true,
             has_assigned: status.is_some_and(|status| status.counts.assigned > 0),
+            coverage: status.and_then(|status| self.recover_coverage(status)),
             expedited_by: status.and_then(|status| status.expedited_by.clone()),
             ..Run::new(number, payload, time(status.and_then(|status| status.started_at.as_ref())))
         };
@@ -288,6 +292,13 @@ impl RecoverySources<'_> {
             Self::recover_position(&mut run, position);
         }
         Some(run)
+    }
+
+    /// Returns the coverage in the status, unless the strategy or the selection has changed since it was written.
+    fn recover_coverage(&self, status: &ClusterScopeRolloutStatus) -> Option<Coverage> {
+        let pinned = status.strategy.clone()?;
+        let coverage = Coverage { strategy: pinned.name, selection_hash: pinned.selection_hash?, is_partial: false };
+        Coverage::of(self.rollout?).filter(|current| *current == coverage)
     }
 
     /// Gives a new run the stages of the spec with their progress in the status, and enters the current one.

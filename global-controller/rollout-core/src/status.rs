@@ -11,8 +11,8 @@ pub(crate) mod waiting;
 use std::collections::BTreeSet;
 
 use crds::{
-    ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedTemplate, Revision,
-    RollbackStatus, StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
+    ClusterScopeRolloutStatus, Counts, GateMode, GateStatus, IMPLICIT_STAGE, Phase, PinnedStrategy, PinnedTemplate,
+    Revision, RollbackStatus, StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
 };
 
 use crate::analysis::warnings::gate_warnings;
@@ -27,7 +27,7 @@ use crate::status::view::RolloutView;
 use crate::status::waiting::{catch_up_hold, select};
 use crate::{
     Campaign, DesiredState, FailureCause, Inputs, MemberPhase, MemberProblem, QueryEvidence, RolloutState, Run,
-    RunPhase, StageProgress, WaitingOn, select_members,
+    RunPhase, StageProgress, WaitingOn, select_members, strategy_key,
 };
 
 /// The status and conditions to publish to the hub.
@@ -126,6 +126,8 @@ impl StatusView<'_> {
             stages: run.map(|run| self.stages(run)).unwrap_or_default(),
             queued_revision: self.queued_revision().cloned(),
             expedited_by: run.and_then(|run| run.expedited_by.clone()),
+            strategy: run.and_then(|run| self.pinned_strategy(run)),
+            strategy_has_approvals: self.state().strategy_has_approvals(self.inputs()),
             analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),
             rollback: self.rollback_status(),
             step: format::status_count(step),
@@ -300,6 +302,21 @@ impl StatusView<'_> {
         (campaign.failed_members(records), blocked_members)
     }
 
+    fn pinned_strategy(&self, run: &Run) -> Option<PinnedStrategy> {
+        let strategy = run.pipeline.resolution.strategy.as_ref()?;
+        let current = self.inputs().desired.rollout().map(|rollout| &rollout.pipeline.resolution.hashes);
+        let coverage = run.coverage.as_ref().filter(|one| !one.is_partial && one.strategy == strategy.name);
+        Some(PinnedStrategy {
+            name: strategy.name.clone(),
+            generation: strategy.generation,
+            outdated: current
+                .and_then(|all| all.get(&strategy_key(&strategy.name)))
+                .is_some_and(|hash| *hash != strategy.hash),
+            on_new_revision: strategy.on_new_revision,
+            selection_hash: coverage.map(|coverage| coverage.selection_hash.clone()),
+        })
+    }
+
     fn pinned_templates(&self, run: &Run) -> Vec<PinnedTemplate> {
         let current = self.inputs().desired.rollout().map(|rollout| &rollout.pipeline.resolution.hashes);
         let pinned = run.pipeline.resolution.pinned.iter().map(|(name, template)| PinnedTemplate {
@@ -307,7 +324,8 @@ impl StatusView<'_> {
             generation: template.generation,
             outdated: current.and_then(|hashes| hashes.get(name)).is_some_and(|hash| *hash != template.hash),
         });
-        pinned.collect()
+        let strategy = run.pipeline.strategy_name().map(strategy_key);
+        pinned.filter(|template| Some(&template.name) != strategy.as_ref()).collect()
     }
 
     /// Returns the gate status, or `None` if the rollout has no pause, soak or background analysis.
@@ -316,7 +334,9 @@ impl StatusView<'_> {
         let rollout = inputs.desired.rollout()?;
         let window = window_result(state, inputs).filter(|_| state.run().is_some_and(Run::is_finished));
         let background = state.run().is_some_and(|run| !run.background_gates().is_empty());
-        let has_gate = background || window.is_some() || rollout.pipeline.longest_pause() > 0;
+        let has_gate = background
+            || window.is_some()
+            || rollout.pinned_pipeline.as_ref().unwrap_or(&rollout.pipeline).longest_pause() > 0;
         if window.is_none()
             && inputs.gates.sources.is_empty()
             && state.run().is_none_or(|run| run.gating.gate.is_none())

@@ -10,6 +10,7 @@ mod manifests;
 mod objects;
 mod overrides;
 mod pipeline;
+pub(crate) mod strategy;
 pub(crate) mod templates;
 mod variables;
 mod workload;
@@ -18,23 +19,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use crds::{
-    ClusterScopeRollout, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift, RolloutStrategy,
-    SelectorOperator, WaveOrder, is_dns_label, millis_from_time, truncate_middle,
+    ClusterScopeRollout, ClusterSelector, Content, IntOrPercent, ManifestBundle, OnDrift, SelectorOperator,
+    is_dns_label, millis_from_time, truncate_middle,
 };
 
 use crate::model::content::is_valid_image;
 use crate::{FailureRules, FieldLimit, JsonSize, MAX_PAST_RUNS, OnConflict, Payload, Problem, ProblemScope, Rollout};
 
-/// The maximum progress deadline: one day.
-const MAX_DEADLINE_SECONDS: i64 = 86_400;
 /// The maximum number of named targets. Larger fleets select by label.
 const MAX_TARGETS: usize = 512;
 /// The maximum number of dependencies.
 const MAX_DEPENDENCIES: usize = 16;
 /// The maximum number of container images in one payload.
 const MAX_IMAGES: usize = 32;
-/// The maximum length of a label key, in bytes: a DNS subdomain, a slash and a name.
-const MAX_LABEL_KEY_BYTES: usize = 317;
 /// The maximum number of `matchLabels`, and of `matchExpressions`, in a selector.
 const MAX_REQUIREMENTS: usize = 32;
 /// The maximum number of problems. They are kept in memory and recorded with decisions, and a status shows only four.
@@ -61,28 +58,9 @@ pub fn validate_with_artifact(
     let uid = object.metadata.uid.clone().unwrap_or_default();
     problems.require(!uid.is_empty(), "metadata.uid", "", "must be set by the API server");
     check_targets("spec", &spec.target_clusters, spec.cluster_selector.as_ref(), &mut problems);
-    let (pipeline, references) = pipeline::check_pipeline(spec, &mut problems);
-    let strategy = &spec.rollout_strategy;
-    check_concurrency("spec.rolloutStrategy.maxConcurrency", strategy.max_concurrency, &mut problems);
+    let strategy::ParsedStrategy { pipeline, references, failures, on_new_revision } =
+        strategy::check_spec(spec, &mut problems);
     check_concurrency("spec.rollback.maxConcurrency", spec.rollback.max_concurrency, &mut problems);
-    check_budget("spec.rolloutStrategy.maxFailures", strategy.max_failures, &mut problems);
-    check_budget("spec.rolloutStrategy.maxUnreachable", strategy.max_unreachable, &mut problems);
-    check_min_ready(strategy, &mut problems);
-    if let Some(order) = &strategy.order {
-        check_order(order, &mut problems);
-    }
-    problems.check_range(
-        "spec.rolloutStrategy.progressDeadlineSeconds",
-        strategy.progress_deadline_seconds,
-        1,
-        MAX_DEADLINE_SECONDS,
-    );
-    problems.check_range(
-        "spec.rolloutStrategy.unhealthyGracePeriodSeconds",
-        strategy.unhealthy_grace_period_seconds,
-        1,
-        MAX_DEADLINE_SECONDS,
-    );
     let (history_limit, max) =
         (i64::from(spec.revision_history_limit), i64::try_from(MAX_PAST_RUNS).unwrap_or(i64::MAX));
     problems.check_range("spec.revisionHistoryLimit", history_limit, 1, max);
@@ -101,7 +79,9 @@ pub fn validate_with_artifact(
     if let Some(crds::Payload { content: Content::Manifests(manifests), .. }) = &mut payload {
         manifests.objects = summary.objects.into();
     }
-    if let Some(payload) = payload.as_ref().filter(|_| spec.artifact.is_none() || bundle.is_some()) {
+    if let Some(payload) =
+        payload.as_ref().filter(|_| spec.strategy_ref.is_none() && (spec.artifact.is_none() || bundle.is_some()))
+    {
         checks::check_placement(&pipeline, payload, &mut problems);
     }
     let window_seconds = problems.check_seconds("spec.rollback.window", spec.rollback.window.unwrap_or_default().0);
@@ -118,21 +98,16 @@ pub fn validate_with_artifact(
         selector: spec.cluster_selector.clone(),
         pipeline: pipeline.into(),
         pinned_pipeline: None,
-        references: (!references.analyses.is_empty()).then(|| references.into()),
-        on_new_revision: strategy.on_new_revision,
+        references: (!references.analyses.is_empty() || references.strategy.is_some()).then(|| references.into()),
+        on_new_revision,
         queued: None,
         depends_on,
         window_seconds,
         failures: FailureRules {
-            progress_deadline_seconds: strategy.progress_deadline_seconds,
-            unhealthy_grace_period_seconds: strategy.unhealthy_grace_period_seconds,
-            min_ready_seconds: strategy.min_ready_seconds,
-
-            tolerance: strategy.failure_tolerance,
-            max_unreachable: strategy.max_unreachable,
             mode: spec.rollback.mode,
             scope: spec.rollback.scope,
             rollback_concurrency: spec.rollback.max_concurrency,
+            ..failures
         },
         paused: spec.paused,
         on_drift: if spec.enforce { OnDrift::Repair } else { OnDrift::Report },
@@ -193,39 +168,6 @@ fn check_concurrency(field: &str, limit: IntOrPercent, problems: &mut Problems) 
         IntOrPercent::Percent(percent) => (1..=100).contains(&percent),
     };
     problems.require(is_valid, field, &limit.to_string(), "must be 1 to 100000, or \"1%\" to \"100%\"");
-}
-
-fn check_order(order: &WaveOrder, problems: &mut Problems) {
-    let field = "spec.rolloutStrategy.order";
-    let WaveOrder { priority_label, spread_by, max_per_domain } = order;
-    let is_set = priority_label.is_some() || spread_by.is_some();
-    problems.require(is_set, field, "{}", "must set priorityLabel, spreadBy or both");
-    for (name, label) in [("priorityLabel", priority_label), ("spreadBy", spread_by)] {
-        let is_valid = label.as_ref().is_none_or(|label| !label.is_empty() && label.len() <= MAX_LABEL_KEY_BYTES);
-        problems.require(
-            is_valid,
-            &format!("{field}.{name}"),
-            label.as_deref().unwrap_or_default(),
-            "must be a label key",
-        );
-    }
-    if let Some(limit) = max_per_domain {
-        let field = format!("{field}.maxPerDomain");
-        check_concurrency(&field, *limit, problems);
-        problems.require(
-            spread_by.is_some(),
-            &field,
-            &limit.to_string(),
-            "requires spreadBy, which defines the domains",
-        );
-    }
-}
-
-fn check_min_ready(strategy: &RolloutStrategy, problems: &mut Problems) {
-    let seconds = strategy.min_ready_seconds;
-    let field = "spec.rolloutStrategy.minReadySeconds";
-    let is_valid = (0..strategy.progress_deadline_seconds.max(1)).contains(&seconds);
-    problems.require(is_valid, field, &seconds.to_string(), "must be at least 0 and less than progressDeadlineSeconds");
 }
 
 fn check_budget(field: &str, limit: IntOrPercent, problems: &mut Problems) {

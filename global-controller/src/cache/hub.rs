@@ -1,4 +1,4 @@
-//! In-memory cache of the hub's rollouts, members, actions, analysis templates and policies.
+//! In-memory cache of the hub's rollouts, members, actions, analysis templates, strategies and policies.
 
 pub(crate) mod actions;
 pub(crate) mod annotations;
@@ -61,6 +61,7 @@ pub(crate) struct HubCache {
     actions_contact: ContactTimes,
     templates_contact: ContactTimes,
     policies_contact: ContactTimes,
+    strategies_contact: ContactTimes,
     /// The time at which this replica last became the leader.
     term_started_at: Option<Instant>,
 }
@@ -75,13 +76,14 @@ pub(crate) struct ContactTimes {
 }
 
 impl HubCache {
-    fn contact_times(&self) -> [ContactTimes; 5] {
+    fn contact_times(&self) -> [ContactTimes; 6] {
         [
             self.rollouts_contact,
             self.members_contact,
             self.actions_contact,
             self.templates_contact,
             self.policies_contact,
+            self.strategies_contact,
         ]
     }
 
@@ -92,7 +94,8 @@ impl HubCache {
             self.actions_contact,
             self.templates_contact,
             self.policies_contact,
-        ] = [contact; 5];
+            self.strategies_contact,
+        ] = [contact; 6];
     }
 
     /// Returns true if every kind was fully listed at least once.
@@ -233,6 +236,7 @@ mod tests {
             actions_contact: contact,
             templates_contact: contact,
             policies_contact: contact,
+            strategies_contact: contact,
             ..HubCache::default()
         }
     }
@@ -274,6 +278,7 @@ mod tests {
         assert!(!cache.is_fresh(at(11)), "the missing list may contain an abort");
         cache.actions_contact = ContactTimes { last_listed: Some(at(11)), last_seen: Some(at(11)) };
         cache.templates_contact = cache.actions_contact;
+        cache.strategies_contact = cache.actions_contact;
         assert!(!cache.is_fresh(at(11)), "the missing list may contain a freeze");
         cache.policies_contact = cache.actions_contact;
         assert!(cache.is_fresh(at(12)));

@@ -12,7 +12,8 @@ use crate::output;
 use crate::time::format_relative;
 
 /// Column headers of the run table.
-const HEADER: [&str; 8] = ["RUN", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "EXPEDITED-BY", "REASON"];
+const HEADER: [&str; 9] =
+    ["RUN", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "STRATEGY", "EXPEDITED-BY", "REASON"];
 
 /// Prints the runs, newest first.
 pub(crate) async fn print_history(controller_url: &str, name: &str, format: Format) -> Result<()> {
@@ -56,10 +57,10 @@ pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, argu
 fn format_table(history: &RolloutHistory, now: Timestamp) -> String {
     let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(history.runs.iter().rev().map(|run| format_row(history, run, now)));
-    output::align_columns(&lines, &["EXPEDITED-BY"])
+    output::align_columns(&lines, &["STRATEGY", "EXPEDITED-BY"])
 }
 
-fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [String; 8] {
+fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [String; 9] {
     let accepted = history.accepted_revision.as_ref() == Some(&run.revision);
     let quarantined = history.quarantined_revisions.contains(&run.revision);
     let suffix = match (accepted, quarantined) {
@@ -82,6 +83,7 @@ fn format_row(history: &RolloutHistory, run: &RunSummary, now: Timestamp) -> [St
         format_relative(run.started_at.0, now),
         run.finished_at.as_ref().map_or_else(|| "-".to_owned(), |at| format_relative(at.0, now)),
         payload_summary.unwrap_or_else(|| "<unknown>".to_owned()),
+        run.strategy.clone().unwrap_or_default(),
         run.expedited_by.as_deref().map(output::sanitize_line).unwrap_or_default(),
         run.reason.clone(),
     ]

@@ -67,13 +67,15 @@ fn read_file(file: &str) -> Result<String> {
     text.with_context(|| format!("failed to read {file}"))
 }
 
-/// Adds the rollouts and analysis templates in a file, and ignores its other objects.
+/// Adds the rollouts, strategies and analysis templates in a file, and ignores its other objects.
 async fn add_file(requirements: &mut Requirements, file: &str, arguments: &PermissionsArguments) -> Result<()> {
     let mut rollouts = oci_artifact::parse_manifests(&read_file(file)?).collect::<Result<Vec<_>, _>>()?;
     for manifest in &rollouts {
         requirements.jobs.add(&manifest.0);
     }
-    let has_template = rollouts.iter().any(|manifest| manifest.0["kind"] == "RolloutAnalysisTemplate");
+    let has_template = rollouts
+        .iter()
+        .any(|manifest| manifest.0["kind"] == "RolloutAnalysisTemplate" || manifest.0["kind"] == "RolloutStrategy");
     rollouts.retain(|manifest| manifest.0["kind"] == "ClusterScopeRollout");
     ensure!(
         has_template || !rollouts.is_empty(),

@@ -26,7 +26,7 @@ const MAX_NAMES: usize = 5;
 const MAX_VALUE_CHARS: usize = 80;
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
-    let AppliedObjects { rollouts, members, templates, mut errors } = match &arguments.name {
+    let AppliedObjects { rollouts, members, templates, strategies, mut errors } = match &arguments.name {
         Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
         None => files::dry_run_files(connection, &arguments.files).await?,
     };
@@ -44,6 +44,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             rollout,
             members: members.clone(),
             templates: templates.clone(),
+            strategies: strategies.clone(),
             back_test_seconds,
             diff: arguments.diff,
         };

@@ -102,7 +102,7 @@ impl Target<'_> {
     fn observe(&mut self, rollout: &ClusterScopeRollout) -> Option<WaitResult> {
         let status =
             rollout.status.as_ref().filter(|status| Some(status.observed_generation) == rollout.metadata.generation)?;
-        let (phase, strategy, prefix) = (status.phase?, &rollout.spec.rollout_strategy, self.revision);
+        let (phase, prefix) = (status.phase?, self.revision);
         let reason = status.waiting_on.as_ref().map(|waiting| waiting.reason.as_str());
         let desired = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
         let is_target = |revision: &Revision| match prefix {
@@ -114,11 +114,13 @@ impl Target<'_> {
         let previous = status.rollback.as_ref().and_then(|rollback| rollback.previous_revision.as_ref());
         // The phase and the stages describe the latest run, which may have another revision or be about to be repeated.
         let owns_run = status.revision.as_ref().is_some_and(is_target) && !(is_desired && phase == Phase::Pending);
-        let is_replaced = phase == Phase::Pending && strategy.on_new_revision == OnNewRevision::Supersede;
+        let is_replaced = phase == Phase::Pending && rollout.on_new_revision() == OnNewRevision::Supersede;
         let is_running = owns_run && status.finished_at.is_none() && !is_replaced;
 
         let outcome = match (phase, reason) {
-            (_, Some("Invalid" | "PayloadTooLarge")) if is_desired => return Some(WaitResult::Failed),
+            (_, Some("Invalid" | "PayloadTooLarge" | "StrategyInvalid")) if is_desired => {
+                return Some(WaitResult::Failed);
+            }
             (_, Some("DegradedAfterSuccess")) if is_accepted => return Some(WaitResult::Failed),
             (Phase::RollingBack, _) if owns_run => return None,
             (Phase::RolledBack | Phase::Failed, _) | (_, Some("CatchUpHeld")) if owns_run => {
@@ -134,7 +136,14 @@ impl Target<'_> {
             _ if is_accepted || (!owns_run && previous.is_some_and(is_target)) => Some(WaitResult::Succeeded),
             _ => Some(WaitResult::Superseded),
         };
-        self.observe_stage(&strategy.stages, status, owns_run, outcome)
+        if let Some(inline) = &rollout.spec.rollout_strategy {
+            return self.observe_stage(&inline.stages, status, owns_run, outcome);
+        }
+        // The stages of a referenced strategy are known once a run has pinned them.
+        let to_stage =
+            |stage: &crds::StageStatus| Stage { name: stage.name.clone(), optional: true, ..Stage::default() };
+        let stages: Vec<Stage> = status.stages.iter().map(to_stage).collect();
+        (owns_run || outcome.is_some()).then(|| self.observe_stage(&stages, status, owns_run, outcome)).flatten()
     }
 
     /// Narrows the `outcome` of a revision that has not failed to the awaited stage, if there is one.

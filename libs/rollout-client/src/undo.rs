@@ -101,7 +101,7 @@ fn find_by_prefix<'a>(name: &str, history: &'a RolloutHistory, prefix: &str) -> 
 pub fn running_ahead_of_queue<'a>(rollout: &ClusterScopeRollout, history: &'a RolloutHistory) -> Option<&'a Revision> {
     let running = &history.runs.last().filter(|run| run.outcome.is_none())?.revision;
     let desired = Revision::of(&Payload::from_spec(&rollout.spec)?);
-    let is_queued = rollout.spec.rollout_strategy.on_new_revision == OnNewRevision::Queue
+    let is_queued = rollout.on_new_revision() == OnNewRevision::Queue
         && desired != *running
         && history.accepted_revision.as_ref() != Some(&desired);
     let is_rolling_back = history.quarantined_revisions.contains(running)
@@ -309,7 +309,7 @@ mod tests {
     fn rule_56_undo_drops_the_queued_revision_and_keeps_the_run() {
         let target = |number, history: &RolloutHistory| {
             let mut rollout = rollout(number);
-            rollout.spec.rollout_strategy.on_new_revision = OnNewRevision::Queue;
+            rollout.spec.rollout_strategy.as_mut().unwrap().on_new_revision = OnNewRevision::Queue;
             select_revision(&rollout, history, None, false).unwrap().0.clone()
         };
         let mut history = history();

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use crds::{
     ClusterScopeRollout, MemberCluster, RolloutAction, RolloutAnalysisTemplate, RolloutAssignment, RolloutPolicy,
+    RolloutStrategy,
 };
 use serde_json::Value;
 
@@ -26,7 +27,7 @@ const CONSTRAINTS: [(&str, &str); 10] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     let examples: Vec<&str> = EXAMPLES.split("---\n").collect();
-    let [rollout, member, action, template, policy, assignment] = examples[..] else {
+    let [rollout, member, action, template, policy, strategy, assignment] = examples[..] else {
         return Err("expected one example per kind".into());
     };
     crds::yaml::from_str::<ClusterScopeRollout>(rollout)?;
@@ -34,6 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     crds::yaml::from_str::<RolloutAction>(action)?;
     crds::yaml::from_str::<RolloutAnalysisTemplate>(template)?;
     crds::yaml::from_str::<RolloutPolicy>(policy)?;
+    crds::yaml::from_str::<RolloutStrategy>(strategy)?;
     crds::yaml::from_str::<RolloutAssignment>(assignment)?;
 
     println!(

@@ -213,9 +213,12 @@ spec:
   # kube-system controllers perform garbage collection.
   - name: requested-by-user
     expression: "!(has(request.userInfo.groups) && 'system:serviceaccounts:kube-system' in request.userInfo.groups)"
+  # Admission cannot read a referenced strategy, so the controller reports its approvals in the status.
   - name: has-approval
     expression: >-
-      has(oldObject.spec.rolloutStrategy.stages)
+      has(oldObject.spec.strategyRef)
+      ? has(oldObject.status) && has(oldObject.status.strategyHasApprovals) && oldObject.status.strategyHasApprovals
+      : has(oldObject.spec.rolloutStrategy.stages)
       ? oldObject.spec.rolloutStrategy.stages.exists(stage,
       has(stage.approvalBefore) || (has(stage.steps) && stage.steps.exists(step, has(step.approval))))
       : oldObject.spec.rolloutStrategy.canary.steps.exists(step, has(step.approval))
@@ -269,17 +272,22 @@ spec:
   # move it back.
   - name: scopesPreserved
     expression: variables.oldScopes.all(scope, scope == 'namespaces/*' || scope in variables.newScopes)
-  # The change that requires the approve verb, or an empty string if there is none.
-  - name: change
+  - name: strategyChange
     expression: >-
-      request.operation == 'DELETE' ? 'delete'
+      has(object.spec.strategyRef) != has(oldObject.spec.strategyRef) ? 'switch between rolloutStrategy and strategyRef in'
+      : has(object.spec.strategyRef) ? (object.spec.strategyRef.name != oldObject.spec.strategyRef.name ? 'change the strategy of' : '')
       : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? 'switch between canary and stages in'
       : variables.newNames != variables.oldNames ? 'add, remove, rename or reorder the stages of'
       : !variables.stepsPreserved ? 'remove an approval of'
       : variables.newMembers != variables.oldMembers ? 'change the clusters of a stage of'
       : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? 'make a stage optional in'
+      : !variables.orderUnchanged ? 'change the cluster order of' : ''
+  # The change that requires the approve verb, or an empty string if there is none.
+  - name: change
+    expression: >-
+      request.operation == 'DELETE' ? 'delete'
+      : variables.strategyChange != '' ? variables.strategyChange
       : !variables.targetsUnchanged ? 'change the target clusters of'
-      : !variables.orderUnchanged ? 'change the cluster order of'
       : !variables.noOwnerAdded ? 'add an owner to'
       : !variables.scopesPreserved ? 'remove a namespace or kind from' : ''
   - name: approvalsPreserved

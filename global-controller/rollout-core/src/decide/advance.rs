@@ -160,7 +160,7 @@ fn mark_succeeded(draft: &mut Draft<'_>) {
     let partial = format::partial_suffix(&latest.partial_members(records));
     let Some(run) = draft.active_run_mut() else { return };
     (run.phase, run.step) = (RunPhase::Succeeded, run.strategy.steps.len());
-    let passed = run.succeeded_stages();
+    let (passed, coverage) = (run.succeeded_stages(), run.coverage.clone());
     run.finished_at = Some(now);
     let (number, revision, changed_any_member) =
         (run.number, run.revision.clone(), run.changed_members || run.failures() > 0);
@@ -186,6 +186,7 @@ fn mark_succeeded(draft: &mut Draft<'_>) {
         accepted_at: now,
         previous_revision: header.accepted_revision.replace(revision),
         previous_stages: std::mem::replace(&mut header.accepted_stages, passed),
+        previous_coverage: std::mem::replace(&mut header.accepted_coverage, coverage),
         previous_settled_run: std::mem::replace(&mut header.settled_run, number),
     };
     header.last_success = if success.previous_revision == header.accepted_revision {

@@ -29,6 +29,7 @@ use crate::{Clock, Millis, RolloutState, RunPhase, WaitingOn};
 /// scan of all members.
 pub(super) fn finish_decision(mut draft: Draft<'_>, state_before: &RolloutState) -> (Decision, Carryover) {
     authors::record_authors(&mut draft.state, state_before, draft.inputs);
+    draft.state.header.strategy_has_approvals = draft.state.strategy_has_approvals(draft.inputs);
     let history_limit = draft.inputs.desired.rollout().map(|rollout| rollout.past_runs);
     draft.has_more |= history::update_history(&mut draft.state, state_before, history_limit);
     if draft.has_more {

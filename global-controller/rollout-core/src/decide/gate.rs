@@ -62,7 +62,8 @@ pub(super) fn restart_gate(draft: &mut Draft<'_>, reason: &'static str, message:
 pub(super) fn unpin_templates(draft: &mut Draft<'_>) {
     let Some(run) = draft.run_mut(CampaignKind::Latest) else { return };
     Arc::make_mut(&mut run.pipeline).resolution.pinned.clear();
-    let message = format!("Run {} now uses the current version of its analysis templates", run.number);
+    let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
+    let message = format!("Run {} now uses the current version of its {strategy}analysis templates", run.number);
     draft.emit_event(EventKind::Normal, "TemplatesUpdated", &message);
 }
 

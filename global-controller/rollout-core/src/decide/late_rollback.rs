@@ -79,6 +79,7 @@ pub(super) fn roll_back_last_success(draft: &mut Draft<'_>, cause: &str, failure
         .as_ref()
         .map(|revision| format!(", and revision {} is accepted again", revision.short()));
     (header.accepted_revision, header.accepted_stages) = (success.previous_revision, passed);
+    header.accepted_coverage = success.previous_coverage;
     header.settled_run_peak = header.highest_settled_run();
     header.settled_run = success.previous_settled_run;
     let number = success.run.as_ref().map_or(header.runs_started, |run| run.number);

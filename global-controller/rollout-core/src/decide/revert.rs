@@ -73,7 +73,7 @@ pub(super) fn restoring_campaign(
     }
     let mut run = Run {
         restoring: true,
-
+        coverage: draft.state.accepted_coverage_for(rollout),
         changed_members: true,
         rollback_check: RollbackCheck::Waived,
         strategy: Strategy::of(rollout),
@@ -100,8 +100,10 @@ pub(super) fn restoring_campaign(
 /// A restoring run waits for an unhealthy member instead of failing, because there is no better state to roll back to,
 /// and a failure would quarantine the accepted revision.
 pub(super) fn failure_rules_for(run: &Run, rollout: &Rollout) -> FailureRules {
+    let pinned = run.pipeline.resolution.strategy.as_ref();
+    let rules = pinned.map_or(rollout.failures, |strategy| strategy.failures.with_rollback_of(rollout.failures));
     if !run.is_restoring() {
-        return rollout.failures;
+        return rules;
     }
-    FailureRules { mode: RollbackMode::Manual, tolerance: FailureTolerance::Soft, ..rollout.failures }
+    FailureRules { mode: RollbackMode::Manual, tolerance: FailureTolerance::Soft, ..rules }
 }

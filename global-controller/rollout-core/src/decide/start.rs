@@ -6,7 +6,16 @@ use crate::common::format;
 use crate::model::decision::EventKind;
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
-use crate::{Campaign, GateSettings, Millis, Payload, Rollout, Run, Strategy};
+use crate::{Campaign, Coverage, GateSettings, Millis, Payload, Rollout, Run, Strategy};
+
+/// Another run of the latest run's revision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repetition {
+    /// The run repeats no stage that the accepted revision has passed (rule 55).
+    Extend,
+    /// The run starts at the beginning of the strategy (rules 72 and 75).
+    Restart,
+}
 
 /// Records the queue and the dependencies of the spec's revision, and forgets that another revision was expedited.
 pub(super) fn track_newest_revision(draft: &mut Draft<'_>, rollout: &Rollout) {
@@ -30,27 +39,34 @@ pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: 
     let mut run = Run { strategy: Strategy::of(rollout), ..Run::new(number, payload.clone(), now) };
     run.gating.defaults = Some(gates.defaults(None, rollout.pipeline.needs_source()));
     run.gating.background_since = now;
+    run.coverage = Coverage::of(rollout);
     run.set_pipeline(&rollout.pipeline, |_| Vec::new());
     run
 }
 
-/// Creates the campaign of the next run. With `extending`, it repeats no stage that the accepted revision has passed.
+/// Creates the campaign of the next run.
 pub(super) fn new_campaign(
     draft: &Draft<'_>,
     rollout: &Rollout,
     payload: &Payload,
     members: &[String],
-    extending: bool,
+    repetition: Option<Repetition>,
 ) -> Campaign {
     let Draft { state, inputs, .. } = draft;
     let mut run = new_run(state.header.runs_started + 1, rollout, payload, &inputs.gates, inputs.now);
-    run.extending = extending;
-    run.gating.skips_preflight = !extending && state.header.accepted_revision.as_ref() == Some(&run.revision);
+    run.extending = repetition == Some(Repetition::Extend);
+    run.gating.skips_preflight = repetition.is_none() && state.header.accepted_revision.as_ref() == Some(&run.revision);
     let mut campaign = Campaign::new(run, order_canaries_first(state, rollout, members.to_vec(), inputs));
     campaign.count_stages(&state.members, inputs);
-    if extending {
-        campaign.run.open_accepted_stages(&state.header.accepted_stages);
+    match repetition.zip(state.latest.as_ref()) {
+        Some((Repetition::Extend, latest)) => {
+            campaign.run.open_accepted_stages(&state.header.accepted_stages);
+            campaign.run.coverage.clone_from(&latest.run.coverage);
+        }
+        Some((Repetition::Restart, latest)) => campaign.inherit_approvals(latest, &state.members, inputs),
+        None => {}
     }
+    campaign.protect_stages(&state.members, inputs);
     campaign
 }
 
@@ -73,7 +89,8 @@ pub(super) fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: 
     } else if run.extending {
         format!("Run {number} started: a stage that accepted revision {revision} has not passed now has clusters")
     } else {
-        format!("Run {number} started: updating {total} to revision {revision}")
+        let strategy = run.pipeline.strategy_name().map(|name| format!(" with RolloutStrategy {name}"));
+        format!("Run {number} started: updating {total} to revision {revision}{}", strategy.unwrap_or_default())
     };
     draft.emit_event(EventKind::Normal, "RunStarted", &message);
     let (is_restoring, is_extending) = (run.restoring, run.extending);

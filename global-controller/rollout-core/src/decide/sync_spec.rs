@@ -15,7 +15,8 @@ use crds::{OnDrift, PreviousState, ReportOutcome};
 use super::claims::ClaimedMembers;
 use super::draft::Draft;
 use super::stages::start_step;
-use super::{claims, gate, replan, revert, start, timer};
+use super::start::Repetition;
+use super::{claims, coverage, gate, replan, revert, start, timer};
 use crate::analysis::missing_source;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
@@ -25,8 +26,8 @@ use crate::planning::dependencies::dependency_wait;
 use crate::planning::stages::needs_extending_run;
 use crate::planning::waves::current_weight;
 use crate::{
-    Campaign, Clock, MemberPhase, MemberSelection, Payload, Pipeline, Rollout, Run, RunPhase, Step, Target, targets,
-    targets_of,
+    Campaign, Clock, MemberPhase, MemberSelection, Payload, Pipeline, Rollout, Run, RunPhase, Step, Target,
+    select_members, targets, targets_of,
 };
 
 /// Starts a run if the payload is new and nothing blocks it, and otherwise syncs the latest run with the spec. Returns
@@ -42,8 +43,8 @@ pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selectio
         .as_ref()
         .filter(|payload| needs_new_run(draft, payload) && dependency_wait(&draft.state, rollout, inputs).is_none());
     let claimed_members = claims::acquire_claims(draft, rollout, selection, new_payload.is_some());
-    let extends = needs_extending_run(&draft.state, rollout, &claimed_members.members, inputs);
-    if let Some(payload) = new_payload.or(rollout.payload.as_ref().filter(|_| extends)) {
+    let repetition = find_repetition(draft, rollout, &claimed_members.members);
+    if let Some(payload) = new_payload.or(rollout.payload.as_ref().filter(|_| repetition.is_some())) {
         let can_start = !claimed_members.members.is_empty() && !draft.has_more;
         let restoring = revert::restoring_campaign(draft, rollout, payload, &claimed_members.members);
         let has_metric_source = restoring.is_some() || missing_source(rollout, &draft.inputs.gates).is_none();
@@ -54,22 +55,61 @@ pub(super) fn sync_latest_run(draft: &mut Draft<'_>, rollout: &Rollout, selectio
             });
         if has_all_members && can_start && has_metric_source && draft.inputs.hub_fresh {
             let campaign = restoring
-                .unwrap_or_else(|| start::new_campaign(draft, rollout, payload, &claimed_members.members, extends));
+                .unwrap_or_else(|| start::new_campaign(draft, rollout, payload, &claimed_members.members, repetition));
             start::start_run(draft, rollout, campaign);
+            coverage::sync_coverage(draft, rollout, None, &selection.members, &claimed_members.members);
             return claimed_members;
         }
     }
     restore_payload(draft, rollout);
-    let members =
-        order_canaries_first(&draft.state, rollout, eligible_members(draft, selection, &claimed_members), inputs);
     if draft.state.takes_newer_templates(inputs) {
         gate::unpin_templates(draft);
     }
     sync_pipeline(draft, CampaignKind::Latest, rollout);
+    let members = ordered_members(draft, rollout, selection, &claimed_members);
+    let before = draft.state.latest.as_ref().filter(|latest| latest.run.coverage.is_some()).cloned();
     replan::sync_membership(draft, rollout, &members);
+    coverage::sync_coverage(draft, rollout, before.as_ref(), &selection.members, &claimed_members.members);
     sync_spec(draft, rollout);
-    draft.has_more |= !extends && needs_extending_run(&draft.state, rollout, &claimed_members.members, inputs);
+    draft.has_more |= repetition.is_none() && find_repetition(draft, rollout, &claimed_members.members).is_some();
     claimed_members
+}
+
+/// Returns the kind of run that the revision of the latest run needs next, if any.
+fn find_repetition(draft: &Draft<'_>, rollout: &Rollout, claimed: &[String]) -> Option<Repetition> {
+    let Draft { state, inputs, .. } = draft;
+    if state.needs_restart(rollout, inputs) {
+        return Some(Repetition::Restart);
+    }
+    let run = state.run().filter(|_| needs_extending_run(state, rollout, claimed, inputs))?;
+    if run.pipeline.resolution.strategy != rollout.pipeline.resolution.strategy {
+        return Some(Repetition::Restart);
+    }
+    // An extending run takes over the coverage, which must first account for the new members.
+    let planned: BTreeSet<&String> = state.planned_members().iter().collect();
+    let is_known = |name: &String| planned.contains(name) || state.phase_of(name) == MemberPhase::Skipped;
+    (run.coverage.is_none() || claimed.iter().all(is_known)).then_some(Repetition::Extend)
+}
+
+/// Returns the members that may be in the plan, in the order of the strategy that the latest run has pinned.
+fn ordered_members(
+    draft: &Draft<'_>,
+    rollout: &Rollout,
+    selection: &MemberSelection,
+    claimed: &ClaimedMembers,
+) -> Vec<String> {
+    let Draft { state, inputs, .. } = draft;
+    let eligible = eligible_members(draft, selection, claimed);
+    let is_pinned = |run: &&Run| {
+        !run.pipeline.stages.is_empty() && run.pipeline.resolution.strategy != rollout.pipeline.resolution.strategy
+    };
+    let Some(run) = state.run().filter(is_pinned) else {
+        return order_canaries_first(state, rollout, eligible, inputs);
+    };
+    let pinned = Rollout { pipeline: Arc::clone(&run.pipeline), ..rollout.clone() };
+    let (mut members, eligible) = (select_members(&pinned, &inputs.members).members, BTreeSet::from_iter(eligible));
+    members.retain(|name| eligible.contains(name));
+    order_canaries_first(state, &pinned, members, inputs)
 }
 
 /// Syncs the latest run with the spec, assuming that its membership is unchanged.
@@ -171,11 +211,12 @@ fn sync_limits(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
     if run.is_finished() && run.phase != RunPhase::Succeeded {
         return;
     }
-    if run.strategy.failure_rules.max_unreachable != rollout.failures.max_unreachable {
-        run.limits.unreachable = rollout.failures.max_unreachable.resolve_floor(*wave_end);
+    let rules = revert::failure_rules_for(run, rollout);
+    if run.strategy.failure_rules.max_unreachable != rules.max_unreachable {
+        run.limits.unreachable = rules.max_unreachable.resolve_floor(*wave_end);
         run.limits.unreachable_peak = run.limits.unreachable_peak.max(run.limits.unreachable);
     }
-    run.strategy.failure_rules = revert::failure_rules_for(run, rollout);
+    run.strategy.failure_rules = rules;
     run.strategy.on_drift = rollout.on_drift;
     run.strategy.on_conflict = rollout.on_conflict;
 }
@@ -245,6 +286,7 @@ pub(super) fn sync_catch_up(draft: &mut Draft<'_>, rollout: &Rollout, claimed: &
     }
     draft.state.catch_up = Some(campaign);
     sync_pipeline(draft, CampaignKind::CatchUp, rollout);
+    coverage::set_coverage(draft, CampaignKind::CatchUp, draft.state.accepted_coverage_for(rollout));
     replan::sync_stages(draft, CampaignKind::CatchUp, &desired);
     sync_limits(draft, CampaignKind::CatchUp, rollout);
     if let Some(run) = draft.run_mut(CampaignKind::CatchUp) {

@@ -58,6 +58,9 @@ pub struct RunHistoryEntry {
     /// The users behind the run (rule 78).
     #[serde(default, skip_serializing_if = "RunAuthors::is_unknown")]
     pub authors: RunAuthors,
+    /// The name of the `RolloutStrategy` that the run followed. Unset for an inline strategy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strategy: Option<String>,
 }
 
 impl History {
@@ -75,6 +78,7 @@ impl History {
             reason: String::new(),
             expedited_by: None,
             authors: RunAuthors::default(),
+            strategy: run.pipeline.strategy_name().map(str::to_owned),
         });
         self.record_payload(&run.revision, &run.payload);
     }

@@ -71,6 +71,16 @@ impl Pipeline {
         self.stages.iter().position(matches).unwrap_or(self.stages.len().saturating_sub(1))
     }
 
+    /// Returns the name of the `RolloutStrategy`, or `None` for an inline strategy.
+    pub fn strategy_name(&self) -> Option<&str> {
+        self.resolution.strategy.as_ref().map(|strategy| strategy.name.as_str())
+    }
+
+    /// Returns whether any stage has an approval.
+    pub(crate) fn has_approvals(&self) -> bool {
+        self.stages.iter().any(|stage| stage.approvals().next().is_some())
+    }
+
     /// Returns the stage with this name.
     pub(crate) fn stage(&self, name: &str) -> Option<&Stage> {
         self.stages.iter().find(|stage| stage.name == name)

@@ -56,6 +56,11 @@ impl Policy {
         self.selector.as_ref().is_none_or(|selector| selector.selects(member, labels))
     }
 
+    /// Returns whether the policy allows the `RolloutStrategy` with this name. `None` stands for any other way to update.
+    pub(crate) fn allows_strategy(&self, name: Option<&str>) -> bool {
+        self.allowed_strategies.is_empty() || self.allowed_strategies.iter().any(|one| Some(one.as_str()) == name)
+    }
+
     /// Returns whether the policy covers one of the namespaces. The empty namespace stands for all of them.
     pub(crate) fn covers<'a>(&self, mut namespaces: impl Iterator<Item = &'a str>) -> bool {
         self.namespaces.is_empty() || namespaces.any(|name| name.is_empty() || self.namespaces.contains(name))

@@ -33,11 +33,26 @@ pub enum ProblemScope {
     Size,
     /// The artifact cannot be pulled. The controller keeps trying.
     Registry,
+    /// The referenced strategy does not exist.
+    StrategyMissing,
+    /// The referenced strategy is invalid, at least for this rollout.
+    StrategyInvalid,
     /// The problem affects the members that match this selector.
     Members(ClusterSelector),
 }
 
 impl ProblemScope {
+    /// Returns the waiting reason for such a problem, if it has its own.
+    pub(crate) fn reason(&self) -> Option<&'static str> {
+        match self {
+            Self::Size => Some("PayloadTooLarge"),
+            Self::Registry => Some("ArtifactUnavailable"),
+            Self::StrategyMissing => Some("StrategyMissing"),
+            Self::StrategyInvalid => Some("StrategyInvalid"),
+            Self::Field | Self::Members(_) => None,
+        }
+    }
+
     fn is_field(&self) -> bool {
         *self == Self::Field
     }

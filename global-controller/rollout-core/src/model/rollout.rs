@@ -8,7 +8,7 @@ use crds::{
 use serde::{Deserialize, Serialize};
 
 use crate::model::hooks::HookSummary;
-use crate::{Millis, Pipeline, TemplateReferences};
+use crate::{Millis, Pipeline, TemplateReferences, strategy_key};
 
 /// A validated rollout spec. Created only by [`crate::validate`], or deserialized from a record of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct Rollout {
     /// The same with the templates that the latest run has pinned, if they are not the current ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_pipeline: Option<Arc<Pipeline>>,
-    /// The templates that [`crate::resolve_templates`] has yet to resolve, if any.
+    /// The templates that [`crate::resolve_references`] has yet to resolve, if any.
     #[serde(skip)]
     pub references: Option<Arc<TemplateReferences>>,
     /// What happens when the payload changes during a run.
@@ -143,6 +143,11 @@ fn zero_members() -> IntOrPercent {
 }
 
 impl FailureRules {
+    /// Returns these limits of a strategy with the `spec.rollback` of `other`.
+    pub(crate) fn with_rollback_of(self, other: Self) -> Self {
+        Self { mode: other.mode, scope: other.scope, rollback_concurrency: other.rollback_concurrency, ..self }
+    }
+
     /// Returns the progress deadline in milliseconds.
     pub(crate) fn deadline_millis(&self) -> i64 {
         self.progress_deadline_seconds * 1000
@@ -162,10 +167,18 @@ impl FailureRules {
 
 impl Rollout {
     /// Returns the spec's pipeline for a run that has followed `followed` so far, with the templates that the run has
-    /// pinned. If they cannot be resolved, the run keeps measuring what it did (rule 70).
-    pub(crate) fn pipeline_for(&self, followed: &Pipeline) -> Arc<Pipeline> {
+    /// pinned. If they cannot be resolved, the run keeps measuring what it did (rule 70). A run never takes
+    /// another strategy than the one that it has pinned (rule 72).
+    pub(crate) fn pipeline_for(&self, followed: &Arc<Pipeline>) -> Arc<Pipeline> {
         let is_current = self.pipeline.resolution.respects(&followed.resolution.pinned);
         let pipeline = self.pinned_pipeline.as_ref().filter(|_| !is_current).unwrap_or(&self.pipeline);
+        let is_other_version = pipeline.resolution.strategy.as_ref().is_some_and(|strategy| {
+            let pinned = followed.resolution.pinned.get(&strategy_key(&strategy.name));
+            pinned.is_some_and(|pinned| pinned.hash != strategy.hash)
+        });
+        if is_other_version || self.has_other_strategy(followed) {
+            return Arc::clone(followed);
+        }
         match pipeline.resolution.problem {
             Some(_) => Arc::new(pipeline.with_analysis_of(followed)),
             None => Arc::clone(pipeline),
@@ -175,7 +188,19 @@ impl Rollout {
     /// Returns whether the current templates are usable, and differ from those that `followed` has pinned.
     pub(crate) fn has_newer_templates(&self, followed: &Pipeline) -> bool {
         let current = &self.pipeline.resolution;
-        current.problem.is_none() && !current.respects(&followed.resolution.pinned)
+        current.problem.is_none()
+            && !current.respects(&followed.resolution.pinned)
+            && !self.has_other_strategy(followed)
+    }
+
+    /// Returns whether `strategyRef` was set, changed or removed since `followed`. An adopted run may have no pipeline yet.
+    pub(crate) fn has_other_strategy(&self, followed: &Pipeline) -> bool {
+        !followed.stages.is_empty() && self.pipeline.strategy_name() != followed.strategy_name()
+    }
+
+    /// Returns the hash of the fields that select members.
+    pub(crate) fn selection_hash(&self) -> String {
+        crds::short_sha256(&serde_json::json!([self.targets, self.selector]).to_string())
     }
 
     /// Returns the revision of the spec, whether or not it is queued.

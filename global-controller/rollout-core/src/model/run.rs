@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    AssignmentPolicy, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis, OnConflict, Payload,
-    Pipeline, QueryEvidence, Rollout, StageProgress, Step, Weight,
+    AssignmentPolicy, Coverage, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis, OnConflict,
+    Payload, Pipeline, QueryEvidence, Rollout, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -31,6 +31,12 @@ pub struct Run {
     pub finished_at: Option<Millis>,
     /// The last seen stages and analysis from the spec.
     pub pipeline: Arc<Pipeline>,
+    /// Set while the run satisfies a policy that requires its `RolloutStrategy` (rule 75).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
+    /// Whether a policy requires a strategy for a planned member. Members that are not selected can then affect the run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_protected_members: bool,
     /// The progress in each stage: first the stages that were removed from the spec after they had updated a member,
     /// and then those of `pipeline`.
     pub stages: Vec<StageProgress>,
@@ -330,6 +336,8 @@ impl Run {
             strategy: Strategy::default(),
             limits: Limits::default(),
             pipeline: Arc::default(),
+            coverage: None,
+            has_protected_members: false,
             stages: Vec::new(),
             stage_index: 0,
             has_assigned: false,
@@ -356,6 +364,11 @@ impl Run {
     pub(crate) fn phase_of(&self, record: &MemberRecord) -> MemberPhase {
         let is_current = record.run == self.number || record.phase == MemberPhase::Withdrawing;
         if is_current { record.phase } else { MemberPhase::Planned }
+    }
+
+    /// Returns the name of the `RolloutStrategy` that the run has followed from its beginning for all planned members.
+    pub(crate) fn followed_strategy(&self) -> Option<&str> {
+        self.pipeline.strategy_name().filter(|name| self.coverage.as_ref().is_some_and(|one| one.strategy == *name))
     }
 
     /// Returns the progress in the current stage.

@@ -34,6 +34,9 @@ pub struct StageProgress {
     /// For a stage that was removed from the spec, the stages that matched its updated members at the last edit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub successors: Vec<String>,
+    /// The policy that forbids skipping the stage, while it is empty (rule 75).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub required_by: Option<String>,
 }
 
 impl StageProgress {
@@ -51,6 +54,7 @@ impl StageProgress {
             failure_limit: 0,
             approvals: Vec::new(),
             successors: Vec::new(),
+            required_by: None,
         }
     }
 

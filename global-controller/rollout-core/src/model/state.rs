@@ -15,7 +15,7 @@ use super::alerts::Alerts;
 use crate::model::actions::ActionLog;
 use crate::model::campaign::CampaignKind;
 use crate::{
-    Campaign, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunPhase, SeenSpec,
+    Campaign, Coverage, History, Inputs, Map, MemberPhase, MemberRecord, Millis, Prerequisites, Run, RunPhase, SeenSpec,
 };
 
 /// The maximum number of quarantined revisions. The oldest is evicted first.
@@ -60,6 +60,13 @@ pub struct Header {
     /// The named stages in which the accepted revision has succeeded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accepted_stages: Vec<String>,
+    /// The `RolloutStrategy` that the accepted revision has passed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepted_coverage: Option<Coverage>,
+    /// Whether the last valid spec referenced a strategy with approvals, so that an invalid spec does not lift their
+    /// protection (rule 44).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub strategy_has_approvals: bool,
     /// The last successful run, until it is rolled back or a later run changes a member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_success: Option<LastSuccess>,
@@ -132,6 +139,9 @@ pub struct LastSuccess {
     pub previous_revision: Option<Revision>,
     /// The named stages in which that revision had succeeded.
     pub previous_stages: Vec<String>,
+    /// The `RolloutStrategy` that that revision had passed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_coverage: Option<Coverage>,
     /// The run that was settled before.
     pub previous_settled_run: i64,
 }
@@ -256,6 +266,14 @@ impl RolloutState {
         let held = self.run().filter(|run| self.header.held_for.is_some() && run.is_progressing() && !run.has_assigned);
         let rollout = inputs.desired.rollout().filter(|_| inputs.hub_fresh);
         held.zip(rollout).is_some_and(|(run, rollout)| rollout.has_newer_templates(&run.pipeline))
+    }
+
+    /// Returns whether the referenced strategy has approvals, in its current version or in that of the run in progress.
+    pub(crate) fn strategy_has_approvals(&self, inputs: &Inputs) -> bool {
+        inputs.desired.rollout().map_or(self.header.strategy_has_approvals, |rollout| {
+            let in_run = self.run().is_some_and(|run| run.is_progressing() && run.pipeline.has_approvals());
+            rollout.pipeline.strategy_name().is_some() && (rollout.pipeline.has_approvals() || in_run)
+        })
     }
 
     /// Returns whether received alerts can affect decisions.

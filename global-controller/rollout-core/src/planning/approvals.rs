@@ -51,7 +51,7 @@ fn is_canary(state: &RolloutState, rollout: &Rollout, member: &str) -> bool {
         let mut records = record.into_iter().chain(record.and_then(|record| record.settled.as_deref()));
         records.any(|record| record.run > state.header.settled_run && record.updated != UpdateStatus::No)
     };
-    rollout.pipeline.stages.iter().any(|stage| stage.approvals().next().is_some()) && is_updated()
+    rollout.pipeline.has_approvals() && is_updated()
 }
 
 /// Moves the [canaries](is_canary) to the front of their stages. Otherwise a series of superseding runs could update

@@ -43,6 +43,10 @@ pub fn member_impact(
         _ if state.watches_alerts() => return Impact::Plan,
         _ => Impact::Plan,
     };
+    // Members that are not selected determine which stages may be skipped, and which members are canaries (rule 75).
+    if impact == Impact::Plan && state.run().is_some_and(|run| run.has_protected_members && run.is_progressing()) {
+        return impact;
+    }
     let is_involved = || {
         state.members.contains_key(name)
             || before.into_iter().chain(after).any(|info| concerns_member(state, desired, name, info))

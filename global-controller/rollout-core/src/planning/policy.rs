@@ -15,6 +15,8 @@ use crate::{DesiredState, Inputs, MemberRecord, Millis, Policies, Policy, Rollou
 pub enum PolicyBlock {
     /// The policy cannot be read.
     Unreadable(Arc<Policy>),
+    /// The run has not followed one of the policy's `allowedStrategies` (rule 75).
+    Strategy(Arc<Policy>),
     /// The policy's windows are closed, or it is a freeze.
     Closed(Arc<Policy>),
 }
@@ -40,6 +42,7 @@ impl PolicyBlock {
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "PolicyUnreadable",
+            Self::Strategy(_) => "StrategyNotAllowed",
             Self::Closed(policy) if policy.frozen_by.is_some() => "Frozen",
             Self::Closed(_) => "WindowClosed",
         }
@@ -85,6 +88,9 @@ impl Inputs {
         let policies: Vec<_> = self.policies_for(run, member).collect();
         if let Some(policy) = policies.iter().find(|policy| policy.problem.is_some()) {
             return Some(PolicyBlock::Unreadable(Arc::clone(policy)));
+        }
+        if let Some(policy) = policies.iter().find(|policy| !policy.allows_strategy(run.followed_strategy())) {
+            return Some(PolicyBlock::Strategy(Arc::clone(policy)));
         }
         let closed = policies.into_iter().filter(|policy| policy.is_closed_at(self.now));
         let policy = closed.min_by_key(|policy| policy.frozen_by.is_none())?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crds::OnNewRevision;
 
 use super::dependencies::dependency_wait;
-use crate::{DesiredState, FailureRules, Inputs, Payload, Rollout, RolloutState, Run};
+use crate::{DesiredState, Inputs, Payload, Rollout, RolloutState, Run};
 
 /// The number of consecutive superseded runs from which a rollout warns. Two are common while a user fixes a mistake.
 const SUPERSEDED_RUNS_WARNING: u32 = 3;
@@ -19,14 +19,13 @@ impl RolloutState {
         if let Some((run, rollout)) = self.run_ahead_of_queue(inputs).zip(inputs.desired.rollout())
             && let Some(queued) = &rollout.payload
         {
-            let FailureRules { mode, scope, rollback_concurrency, .. } = rollout.failures;
             let content = run.payload.with_if_missing(queued.content.if_missing());
             let rollout = Rollout {
                 payload: Some(Payload { revision: run.revision.clone(), content }),
                 queued: Some(queued.revision.clone()),
                 pipeline: Arc::clone(&run.pipeline),
                 pinned_pipeline: None,
-                failures: FailureRules { mode, scope, rollback_concurrency, ..run.strategy.failure_rules },
+                failures: run.strategy.failure_rules.with_rollback_of(rollout.failures),
                 ..Rollout::clone(rollout)
             };
             effective.desired = DesiredState::Present { rollout: Arc::new(rollout) };
@@ -36,7 +35,11 @@ impl RolloutState {
 
     /// Returns the run that the spec's revision is queued behind, if any.
     pub(crate) fn run_ahead_of_queue(&self, inputs: &Inputs) -> Option<&Run> {
-        let rollout = inputs.desired.rollout().filter(|rollout| rollout.on_new_revision == OnNewRevision::Queue)?;
+        let pinned = self.run()?.pipeline.resolution.strategy.as_ref().map(|strategy| strategy.on_new_revision);
+        let rollout = inputs
+            .desired
+            .rollout()
+            .filter(|rollout| pinned.unwrap_or(rollout.on_new_revision) == OnNewRevision::Queue)?;
         let revision = &rollout.payload.as_ref()?.revision;
         let run = self
             .run()
@@ -50,7 +53,8 @@ impl RolloutState {
             && run.has_complete_payload();
         // The corrected stages usually arrive together with a new payload.
         let cannot_start = !run.has_assigned && run.empty_stage().is_some();
-        (is_usable && !cannot_start && !is_expedited && !self.is_revert(revision)).then_some(run)
+        let cannot_finish = rollout.has_other_strategy(&run.pipeline) && self.waits_for_strategy_of(rollout, inputs);
+        (is_usable && !cannot_start && !cannot_finish && !is_expedited && !self.is_revert(revision)).then_some(run)
     }
 
     /// Returns a warning if several runs in a row were superseded before they reached all members.

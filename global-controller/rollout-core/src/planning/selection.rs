@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crds::WaveOrder;
 
-use crate::{Campaign, Map, MemberInfo, Rollout};
+use crate::{Campaign, Map, MemberInfo, Pipeline, Rollout};
 
 /// The members that a rollout currently selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,9 +26,18 @@ pub fn select_members(rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSel
     let by_label = rollout.selector.iter().flat_map(|selector| {
         members.iter().filter(|(name, info)| !named.contains(name) && selector.matches(&info.labels))
     });
-    let pipeline = &rollout.pipeline;
+    let selected = rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label);
+    MemberSelection { members: order_members(&rollout.pipeline, &named, selected), missing }
+}
+
+/// Returns `members` in update order. The `named` ones keep their order and come first in their stages.
+pub(crate) fn order_members<'a>(
+    pipeline: &Pipeline,
+    named: &BTreeSet<&String>,
+    members: impl Iterator<Item = (&'a String, &'a MemberInfo)>,
+) -> Vec<String> {
     let mut by_stage = vec![Vec::new(); pipeline.stages.len()];
-    for (name, info) in rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label) {
+    for (name, info) in members {
         if let Some(group) = by_stage.get_mut(pipeline.position_of(name, &info.labels)) {
             group.push((name, info));
         }
@@ -43,7 +52,7 @@ pub fn select_members(rollout: &Rollout, members: &Map<MemberInfo>) -> MemberSel
         }
         ordered.extend(listed.into_iter().chain(selected).map(|(name, _)| name.clone()));
     }
-    MemberSelection { members: ordered, missing }
+    ordered
 }
 
 /// Sorts name-ordered members by priority and, with `spreadBy`, round-robin across domains within each priority.

@@ -128,7 +128,7 @@ impl Run {
     }
 
     /// Skipping such a stage would hide a wrong selector, bypass an approval, or continue without any evidence.
-    fn holds_if_empty(&self, index: usize) -> bool {
+    pub(crate) fn holds_if_empty(&self, index: usize) -> bool {
         let stage = self.stage_at(index);
         // The members of a renamed stage stay under its old name.
         let is_renamed = self.stages.iter().any(|removed| removed.successors.contains(&stage.name));
@@ -136,8 +136,9 @@ impl Run {
             && matches!(stage.phase, StagePhase::Pending | StagePhase::Progressing)
             && !(self.restoring || self.extending)
             && !is_renamed;
-        is_required
-            && (!self.stages.iter().any(StageProgress::has_succeeded) || !self.pending_approvals_of(index).is_empty())
+        let is_needed =
+            !self.stages.iter().any(StageProgress::has_succeeded) || !self.pending_approvals_of(index).is_empty();
+        stage.required_by.is_some() || (is_required && is_needed)
     }
 
     /// Returns whether members may join a stage now. In the last step, they would be updated without a canary, so they
@@ -156,15 +157,21 @@ pub(crate) fn needs_extending_run(
     members: &[String],
     inputs: &Inputs,
 ) -> bool {
-    let stages = rollout.pipeline.stages.iter().enumerate();
-    let skipped: Vec<usize> = stages
-        .filter(|(_, stage)| !stage.allows_catch_up(&state.header.accepted_stages))
-        .map(|(index, _)| index)
-        .collect();
-    let is_waiting = |name: &String| {
-        matches!(state.phase_of(name), MemberPhase::Planned | MemberPhase::Withdrawing)
-            && skipped.contains(&rollout.pipeline.position_of(name, inputs.labels_of(name)))
+    let is_current = |run: &&Run| Some(&run.revision) == rollout.newest_revision() && run.phase == RunPhase::Succeeded;
+    let Some(run) = state.run().filter(is_current) else { return false };
+    let has_waiting_member = |pipeline: &Pipeline| {
+        let stages = pipeline.stages.iter().enumerate();
+        let skipped: Vec<usize> = stages
+            .filter(|(_, stage)| !stage.allows_catch_up(&state.header.accepted_stages))
+            .map(|(index, _)| index)
+            .collect();
+        let is_waiting = |name: &String| {
+            matches!(state.phase_of(name), MemberPhase::Planned | MemberPhase::Withdrawing)
+                && skipped.contains(&pipeline.position_of(name, inputs.labels_of(name)))
+        };
+        !skipped.is_empty() && run.allows_catch_up() && members.iter().any(is_waiting)
     };
-    let has_succeeded = |run: &Run| Some(&run.revision) == rollout.newest_revision() && run.allows_catch_up();
-    !skipped.is_empty() && state.run().is_some_and(has_succeeded) && members.iter().any(is_waiting)
+    // The run keeps the stages of a strategy that has been edited or replaced.
+    let is_pinned = run.pipeline.resolution.strategy != rollout.pipeline.resolution.strategy;
+    has_waiting_member(&rollout.pipeline) || (is_pinned && has_waiting_member(&run.pipeline))
 }

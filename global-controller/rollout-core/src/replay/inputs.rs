@@ -56,8 +56,12 @@ impl Inputs {
     #[must_use]
     pub fn relevant_to(&self, state: &RolloutState) -> Self {
         let planned = std::cell::LazyCell::new(|| state.planned_members().iter().collect::<BTreeSet<_>>());
+        let pipelines = self.desired.rollout().map(|rollout| &rollout.pipeline).into_iter();
+        let reads_fleet = self.hub.policies.0.iter().any(|policy| !policy.allowed_strategies.is_empty())
+            && pipelines.chain(state.run().map(|run| &run.pipeline)).any(|one| one.strategy_name().is_some());
         let members = self.members.filtered(|name, info| {
-            state.members.contains_key(name)
+            reads_fleet
+                || state.members.contains_key(name)
                 || concerns_member(state, &self.desired, name, info)
                 || self.assignments.contains_key(name)
                 || self.recovery.as_ref().is_some_and(|recovery| recovery.assignments.contains_key(name))

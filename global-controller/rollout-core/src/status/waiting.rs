@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use crds::{Revision, Verdict, WaitingOnStatus, time_from_millis};
 
 use crate::{
-    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem, ProblemScope,
-    Run, ShortList, TemplateProblem,
+    DependencyWait, Finding, Inputs, MemberProblem, Millis, MissingSource, Opening, PolicyBlock, Problem, Run,
+    ShortList, TemplateProblem,
 };
 
 pub(crate) use select::catch_up_hold;
@@ -66,6 +66,8 @@ pub enum WaitingOn {
     StageEmpty {
         /// The name of the stage.
         stage: String,
+        /// The policy that forbids skipping the stage, if any.
+        policy: Option<String>,
     },
     /// The run cannot start because of `dependsOn`.
     Dependency(DependencyWait),
@@ -404,13 +406,7 @@ impl WaitingOn {
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Withdrawal { .. } => "Withdrawal",
-            Self::Invalid { problems } if problems.iter().any(|problem| problem.scope == ProblemScope::Size) => {
-                "PayloadTooLarge"
-            }
-            Self::Invalid { problems } if problems.iter().any(|problem| problem.scope == ProblemScope::Registry) => {
-                "ArtifactUnavailable"
-            }
-            Self::Invalid { .. } => "Invalid",
+            Self::Invalid { problems } => problems.iter().find_map(|one| one.scope.reason()).unwrap_or("Invalid"),
             Self::HubRestored { .. } => "HubRestored",
             Self::RolloutMissing { .. } => "RolloutMissing",
             Self::StoreRebuilt { .. } => "StoreRebuilt",
@@ -464,6 +460,7 @@ impl WaitingOn {
                 TemplateProblem::Missing { .. } => "TemplateMissing",
                 TemplateProblem::ArgumentMissing { .. } => "ArgumentMissing",
                 TemplateProblem::Invalid(_) => "TemplateInvalid",
+                TemplateProblem::Strategy(problem) => problem.scope.reason().unwrap_or("Invalid"),
             },
             Self::Preflight { finding: Finding::Pending, .. }
             | Self::Gate { verdict: None | Some(Verdict::Pass), .. } => "Measurement",

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{ClusterScopeRolloutSpec, IMPLICIT_STAGE};
+use crds::{IMPLICIT_STAGE, RolloutStrategySpec};
 
 use super::analysis::{check_analysis, check_ranges};
 use super::{Problems, check_budget, check_concurrency, check_targets};
@@ -13,19 +13,33 @@ const MAX_STAGES: usize = 16;
 /// The maximum number of explicit steps in a stage.
 const MAX_STEPS: usize = 32;
 
+/// Where a strategy comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StrategySource {
+    Inline,
+    Referenced,
+    /// The strategy is empty, and stands for one that has not been resolved yet.
+    Unresolved,
+}
+
 /// Parses the stages and adds any errors to `problems`. The result must not be used if there are errors.
 pub(super) fn check_pipeline(
-    spec: &ClusterScopeRolloutSpec,
+    strategy: &RolloutStrategySpec,
+    written: Option<&crds::Analysis>,
+    source: StrategySource,
     problems: &mut Problems,
 ) -> (Pipeline, TemplateReferences) {
-    let (strategy, field) = (&spec.rollout_strategy, STAGES_LIMIT.field);
-    let has_one_form = strategy.canary.is_some() == strategy.stages.is_empty();
+    let field = STAGES_LIMIT.field;
+    let has_one_form = strategy.canary.is_some() == strategy.stages.is_empty() || source == StrategySource::Unresolved;
     problems.require(has_one_form, "spec.rolloutStrategy", "", "must set exactly one of canary and stages");
     problems.check_count(field, strategy.stages.len(), 0..=MAX_STAGES, "must have at most 16 stages");
-    let shared_args = spec.analysis.iter().flat_map(|analysis| analysis.args.clone()).collect();
+    let shared_args = written.iter().flat_map(|analysis| analysis.args.clone()).collect();
     let mut references = TemplateReferences { shared_args, ..TemplateReferences::default() };
-    let analysis = spec.analysis.as_ref().and_then(|analysis| references.collect(None, analysis, None, problems));
-    let substituted = substitute_stages(spec, &mut references, problems).unwrap_or_default();
+    if source == StrategySource::Referenced {
+        references.fixed_stages = (0..strategy.stages.len()).collect();
+    }
+    let analysis = written.and_then(|analysis| references.collect(None, analysis, None, problems));
+    let substituted = substitute_stages(&strategy.stages, written, &mut references, problems).unwrap_or_default();
     let implicit = Stage {
         name: IMPLICIT_STAGE.to_owned(),
         targets: BTreeMap::new(),
@@ -63,15 +77,15 @@ pub(super) fn check_pipeline(
 
 /// Returns the stages with the arguments of their analysis substituted, or `None` as soon as they are too large.
 fn substitute_stages(
-    spec: &ClusterScopeRolloutSpec,
+    written: &[crds::Stage],
+    inherited: Option<&crds::Analysis>,
     references: &mut TemplateReferences,
     problems: &mut Problems,
 ) -> Option<Vec<crds::Stage>> {
-    let written = &spec.rollout_strategy.stages;
-    let mut stages = problems.check_size(STAGES_LIMIT, JsonSize::of_value(written)).then(|| written.clone())?;
+    let mut stages = problems.check_size(STAGES_LIMIT, JsonSize::of_value(&written)).then(|| written.to_vec())?;
     for (index, stage) in written.iter().enumerate() {
         let Some(analysis) = &stage.analysis else { continue };
-        stages.get_mut(index)?.analysis = references.collect(Some(index), analysis, spec.analysis.as_ref(), problems);
+        stages.get_mut(index)?.analysis = references.collect(Some(index), analysis, inherited, problems);
         problems.check_size(STAGES_LIMIT, JsonSize::of_value(&stages)).then_some(())?;
     }
     Some(stages)

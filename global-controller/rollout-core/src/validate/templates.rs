@@ -27,14 +27,14 @@ const MAX_ARGUMENTS: usize = 32;
 const MAX_WARNINGS: usize = 4;
 /// The limit on a pipeline with its templates. One transaction of 1 MiB can have three copies in the state, and two in the
 /// recorded inputs.
-const RESOLVED_LIMIT: FieldLimit<'static> = FieldLimit {
+pub(super) const RESOLVED_LIMIT: FieldLimit<'static> = FieldLimit {
     field: "stages and templates",
     size: JsonSize::kibibytes(112, 4096),
     fix: "use smaller templates, or reference them once in spec.analysis instead of in each stage",
 };
 
 /// Returns the problems that the caller finds in the analysis at a path, such as errors in PromQL or CEL.
-type SyntaxCheck<'a> = &'a dyn Fn(&str, &Analysis) -> Vec<Problem>;
+pub(super) type SyntaxCheck<'a> = &'a dyn Fn(&str, &Analysis) -> Vec<Problem>;
 
 /// Resolves the templates of a validated rollout: with the `current` templates for its next run, and with the `pinned`
 /// ones for its latest run. A failure is recorded in [`Resolution::problem`], and does not make the rollout invalid.
@@ -77,7 +77,10 @@ impl TemplateReferences {
         problems.check_count(&format!("{path}.templates"), count, 0..=MAX_TEMPLATES, "must have at most 8 templates");
         self.unused_args.extend(args.iter().map(|argument| (stage, argument.name.clone())));
         let source = [Some(written), inherited].into_iter().flatten().find(|analysis| !has_only_args(analysis))?;
+        self.fixed_stages.retain(|index| Some(*index) != stage || !has_only_args(written));
         let mut substitution = Substitution { own: self.values(written), ..Substitution::default() };
+        substitution.passed = substitution.own.clone();
+        substitution.passed.retain(|name, _| self.is_foreign(stage, written, name));
         let json = json!(crds::Analysis { args: Vec::new(), ..source.clone() });
         let analysis = substitution.apply(&path, json, problems)?;
         let used = substitution.used;
@@ -102,6 +105,12 @@ impl TemplateReferences {
     fn values<'a>(&'a self, analysis: &'a crds::Analysis) -> BTreeMap<&'a str, &'a str> {
         let arguments = self.shared_args.iter().chain(&analysis.args);
         arguments.map(|argument| (argument.name.as_str(), argument.value.as_str())).collect()
+    }
+
+    /// Returns whether an argument comes from the rollout, while a referenced strategy defines the `analysis`.
+    fn is_foreign(&self, stage: Option<usize>, analysis: &crds::Analysis, name: &str) -> bool {
+        stage.is_some_and(|index| self.fixed_stages.contains(&index))
+            && analysis.args.iter().all(|argument| argument.name != name)
     }
 
     fn mark_used(&mut self, stage: Option<usize>, is_used: impl Fn(&str) -> bool) {
@@ -224,8 +233,15 @@ impl Resolver<'_> {
         };
         let is_declared = |name: &str| args.iter().any(|argument| argument.name == name);
         self.references.mark_used(stage, is_declared);
-        let (passed, undeclared): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        let (mut passed, undeclared): (BTreeMap<_, _>, BTreeMap<_, _>) =
             self.references.values(settings).into_iter().partition(|(name, _)| is_declared(name));
+        for name in args.iter().filter(|argument| argument.value.is_some()).map(|argument| argument.name.as_str()) {
+            if self.references.is_foreign(stage, settings, name) && passed.remove(name).is_some() {
+                self.warnings.push(format!(
+                    "argument {name} has no effect on {path}: only the strategy can override the default"
+                ));
+            }
+        }
         let required = args.iter().filter(|argument| argument.value.is_none()).map(|argument| &argument.name);
         let names: Vec<String> = required.filter(|name| !passed.contains_key(name.as_str())).cloned().collect();
         if !names.is_empty() {

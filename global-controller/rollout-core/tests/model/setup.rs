@@ -197,7 +197,7 @@ fn rollout(setup: &Setup, bug: Option<Bug>, names: &[String], index: usize) -> R
     spec.generation = i64::try_from(index).unwrap() + 1;
     spec.recreations = u32::from(setup.recreates && index > 0);
     let mut object: ClusterScopeRollout = crds::yaml::from_str(&spec.yaml()).unwrap();
-    let strategy = &mut object.spec.rollout_strategy;
+    let strategy = object.spec.rollout_strategy.as_mut().unwrap();
     if setup.scenario == Scenario::Queue && bug != Some(Bug::QueueIgnored) {
         strategy.on_new_revision = OnNewRevision::Queue;
     }

@@ -22,7 +22,7 @@ impl Simulation {
     }
 
     /// Applies the template `slo`, which queries `series` for the argument `service`.
-    fn apply_slo(&mut self, series: &str) {
+    pub(crate) fn apply_slo(&mut self, series: &str) {
         let fields = "args: [{name: service}, {name: max, value: '0.5'}], interval: 10, metrics: \
                       [{name: errors, query: 'SERIES{s=\"{{ args.service }}\"}', condition: 'value < {{args.max}}'}]";
         self.apply_template("slo", &fields.replace("SERIES", series));

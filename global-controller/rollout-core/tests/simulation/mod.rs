@@ -19,6 +19,7 @@ mod replay;
 pub mod scenarios;
 mod spec;
 pub mod stages;
+pub mod strategies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -260,8 +261,10 @@ impl Simulation {
             _ if self.deleted => DesiredState::Deleted { generation },
             Ok(rollout) if rollout.references.is_some() => {
                 let pinned = self.state.run().map(|run| run.pipeline.resolution.pinned.clone()).unwrap_or_default();
-                let resolved = rollout_core::resolve_templates(rollout, &self.templates, &pinned, &|_, _| Vec::new());
-                DesiredState::Present { rollout: Arc::new(resolved) }
+                match rollout_core::resolve_references(rollout, &self.templates, &pinned, &|_, _| Vec::new()) {
+                    Ok(resolved) => DesiredState::Present { rollout: Arc::new(resolved) },
+                    Err(problems) => DesiredState::Invalid { problems: problems.into(), generation },
+                }
             }
             Ok(rollout) => DesiredState::Present { rollout: Arc::clone(rollout) },
             Err(problems) => DesiredState::Invalid { problems: problems.clone().into(), generation },

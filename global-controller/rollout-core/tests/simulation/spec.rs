@@ -26,6 +26,8 @@ pub struct Spec {
     pub steps: String,
     /// The field `stages` as YAML. Takes precedence over `steps` and `soak_seconds`.
     pub stages: Option<String>,
+    /// The name in `strategyRef`. Takes precedence over all fields of the inline strategy.
+    pub strategy_ref: Option<String>,
     /// Whether `onNewRevision` is `Queue`.
     pub queue: bool,
     /// The field `dependsOn` as YAML, for example `[{name: ledger}]`.
@@ -133,6 +135,10 @@ spec:
         line("  rollback", self.rollback.clone());
         line("  analysis", self.analysis.clone());
         line("  dependsOn", self.depends_on.clone());
+        if let Some(name) = &self.strategy_ref {
+            line("  strategyRef", Some(format!("{{name: {name}}}")));
+            return text;
+        }
         line("  rolloutStrategy", Some(String::new()));
         line("    maxConcurrency", self.max_concurrency.clone());
         line("    order", self.order.clone());

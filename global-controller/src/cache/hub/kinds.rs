@@ -7,7 +7,7 @@ use crds::{
 };
 use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt as _};
-use rollout_core::{AnalysisTemplate, Problem};
+use rollout_core::{AnalysisTemplate, Problem, strategy_key};
 use tokio::time::Instant;
 
 use super::policies::HubPolicy;
@@ -237,7 +237,8 @@ impl CachedKind for AnalysisTemplate {
     }
 
     fn replace(cache: &mut HubCache, objects: Vec<Self>) {
-        cache.templates.current = objects.into_iter().map(|object| (object.name.clone(), Arc::new(object))).collect();
+        cache.templates.current.retain(|_, object| object.is_strategy());
+        cache.templates.extend(objects);
     }
 
     fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
@@ -255,6 +256,51 @@ impl CachedKind for AnalysisTemplate {
     fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {
         &mut cache.templates_contact
     }
+}
+
+/// A `RolloutStrategy`, which is cached among the templates.
+pub(crate) struct HubStrategy(AnalysisTemplate);
+
+impl CachedKind for HubStrategy {
+    type Kind = crds::RolloutStrategy;
+
+    fn get_cached(cache: &HubCache, name: &str) -> Option<Arc<Self>> {
+        AnalysisTemplate::get_cached(cache, &strategy_key(name)).map(|one| Arc::new(Self(Arc::unwrap_or_clone(one))))
+    }
+
+    fn read(item: &RawObject) -> Result<Self, Problem> {
+        let strategy = read_strategy(item);
+        strategy.0.spec.as_ref().map_err(Problem::clone)?;
+        Ok(strategy)
+    }
+
+    /// Returns the strategy with its problem, which the rollouts that reference it report.
+    fn fallback(item: &RawObject, _: Problem, _: &HubCache) -> Option<Self> {
+        Some(read_strategy(item))
+    }
+
+    fn replace(cache: &mut HubCache, objects: Vec<Self>) {
+        cache.templates.current.retain(|_, object| !object.is_strategy());
+        cache.templates.extend(objects.into_iter().map(|strategy| strategy.0));
+    }
+
+    fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
+        CachedKind::put(cache, object.0)
+    }
+
+    fn remove(cache: &mut HubCache, deleted: &ObjectMeta) -> Vec<Notification> {
+        let name = deleted.name.as_deref().map(strategy_key);
+        AnalysisTemplate::remove(cache, &ObjectMeta { name, ..ObjectMeta::default() })
+    }
+
+    fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {
+        &mut cache.strategies_contact
+    }
+}
+
+fn read_strategy(item: &RawObject) -> HubStrategy {
+    let (name, _) = name_and_uid(&item.metadata);
+    HubStrategy(AnalysisTemplate::of_strategy(&name, item.metadata.generation.unwrap_or_default(), item.spec()))
 }
 
 fn read_template(item: &RawObject) -> AnalysisTemplate {

@@ -14,7 +14,7 @@ use crds::{
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
     Analysis, DesiredState, GateSettings, Problem, ProblemScope, Provenance, Rollout, SpecHash, Target,
-    resolve_templates, validate_with_artifact,
+    resolve_references, validate_with_artifact,
 };
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
@@ -202,7 +202,7 @@ impl HubRollout {
             }
             problems
         };
-        let desired = desired(&self.metadata, || Ok(resolve_templates(rollout, current, pinned, &check_syntax)));
+        let desired = desired(&self.metadata, || resolve_references(rollout, current, pinned, &check_syntax));
         self.with_content(desired, self.spec.content.clone())
     }
 

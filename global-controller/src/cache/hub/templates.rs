@@ -1,9 +1,9 @@
-//! The hub's analysis templates, and the rollouts that were resolved with them (ADR 73).
+//! The hub's analysis templates and strategies, and the rollouts that were resolved with them (ADR 73).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rollout_core::{AnalysisTemplates, DesiredState, GateSettings, Rollout, RolloutState};
+use rollout_core::{AnalysisTemplate, AnalysisTemplates, DesiredState, GateSettings, Rollout, RolloutState};
 use tokio::time::Instant;
 
 use crate::cache::bus::Notification;
@@ -30,6 +30,11 @@ pub(crate) struct ResolutionInputs {
 }
 
 impl TemplateIndex {
+    /// Inserts or replaces templates and strategies.
+    pub(super) fn extend(&mut self, objects: impl IntoIterator<Item = AnalysisTemplate>) {
+        self.current.extend(objects.into_iter().map(|object| (object.name.clone(), Arc::new(object))));
+    }
+
     /// Returns the inputs of a resolution, or `None` unless the spec is valid and references templates.
     pub fn inputs(
         &self,
@@ -58,6 +63,7 @@ impl TemplateIndex {
     pub(super) fn notify_users(&self, template: &str) -> Vec<Notification> {
         let users = self.resolved.iter().filter(|(_, (inputs, _))| {
             inputs.rollout.references.iter().any(|references| references.names().any(|name| name == template))
+                || inputs.current.values().any(|strategy| strategy.references.contains(template))
         });
         users.map(|(uid, _)| Notification::Rollout { uid: uid.clone() }).collect()
     }

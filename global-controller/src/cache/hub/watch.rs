@@ -22,7 +22,7 @@ use rollout_core::AnalysisTemplate;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout};
 
-use super::kinds::{CachedKind, Source};
+use super::kinds::{CachedKind, HubStrategy, Source};
 use super::list_reader::ListReader;
 use super::policies::HubPolicy;
 use super::raw_object::{ObjectSize, RawObject};
@@ -96,7 +96,7 @@ impl HubWatcher<'_> {
         loop {
             relist.mark_unchanged();
             let failure = match self.list_all(page_size).await {
-                Ok([rollouts, members, actions, templates, policies]) => {
+                Ok([rollouts, members, actions, templates, policies, strategies]) => {
                     page_size = PAGE_SIZE;
                     backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
                     let error = tokio::select! {
@@ -105,6 +105,7 @@ impl HubWatcher<'_> {
                         error = self.watch::<RolloutAction>(actions) => error,
                         error = self.watch::<AnalysisTemplate>(templates) => error,
                         error = self.watch::<HubPolicy>(policies) => error,
+                        error = self.watch::<HubStrategy>(strategies) => error,
                         // The sender lives as long as the hub cache.
                         _ = relist.changed() => continue,
                     };
@@ -122,23 +123,32 @@ impl HubWatcher<'_> {
     }
 
     /// Lists all kinds and returns the resource versions to watch from, in the order of the lists.
-    async fn list_all(&self, rollouts_per_page: u32) -> Result<[String; 5]> {
+    async fn list_all(&self, rollouts_per_page: u32) -> Result<[String; 6]> {
         // Use the request time, because later changes may be missing from the list.
         let requested_at = Instant::now();
-        let (rollouts, members, actions, templates, policies) = tokio::try_join!(
-            self.list::<HubRollout>(rollouts_per_page),
-            self.list::<MemberCluster>(PAGE_SIZE),
-            self.list::<RolloutAction>(PAGE_SIZE),
-            self.list::<AnalysisTemplate>(rollouts_per_page),
-            self.list::<HubPolicy>(PAGE_SIZE)
+        let (rollouts, members, actions, templates, policies, strategies) = tokio::try_join!(
+            Box::pin(self.list::<HubRollout>(rollouts_per_page)),
+            Box::pin(self.list::<MemberCluster>(PAGE_SIZE)),
+            Box::pin(self.list::<RolloutAction>(PAGE_SIZE)),
+            Box::pin(self.list::<AnalysisTemplate>(rollouts_per_page)),
+            Box::pin(self.list::<HubPolicy>(PAGE_SIZE)),
+            Box::pin(self.list::<HubStrategy>(rollouts_per_page))
         )?;
-        let versions = [rollouts.version, members.version, actions.version, templates.version, policies.version];
+        let versions = [
+            rollouts.version,
+            members.version,
+            actions.version,
+            templates.version,
+            policies.version,
+            strategies.version,
+        ];
         self.hub.update(|cache| {
             CachedKind::replace(cache, rollouts.objects);
             CachedKind::replace(cache, members.objects);
             CachedKind::replace(cache, actions.objects);
             CachedKind::replace(cache, templates.objects);
             CachedKind::replace(cache, policies.objects);
+            CachedKind::replace(cache, strategies.objects);
             cache.large_objects = [rollouts.sizes, members.sizes, actions.sizes].into_iter().flatten().collect();
             let contact = ContactTimes { last_listed: Some(requested_at), last_seen: Some(Instant::now()) };
             cache.set_contact_times(contact);

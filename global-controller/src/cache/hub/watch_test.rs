@@ -51,7 +51,7 @@ async fn unreadable_object_does_not_fail_list() {
         client: api_server(&[valid_rollout("first"), deeply_nested_rollout("deep"), valid_rollout("last")]),
     };
     let versions = hub.list_all(PAGE_SIZE).await.unwrap();
-    assert_eq!(versions, ["9"; 5]);
+    assert_eq!(versions, ["9"; 6]);
     assert!(caches.hub.read().is_complete(), "a new controller becomes ready");
     let valid = ["first", "deep", "last"].map(|name| is_valid(&caches, name));
     assert_eq!(valid, [Some(true), Some(false), Some(true)]);

@@ -98,6 +98,7 @@ fn deleted_keys_leave_no_entries() {
         reason: String::new(),
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
+        strategy: None,
     };
     mirror.apply(&put(keys::history("u"), &[&past_run]), 1);
     mirror.apply(&put(keys::payload("u", &revision), &payload), 1);

@@ -29,7 +29,7 @@ async fn rule_49_missing_and_older_crds_are_applied_and_newer_are_not() {
     });
     assert_eq!(
         applied_kinds(&hub).await,
-        ["MemberCluster", "RolloutAction", "RolloutAnalysisTemplate", "RolloutPolicy"]
+        ["MemberCluster", "RolloutAction", "RolloutAnalysisTemplate", "RolloutPolicy", "RolloutStrategy"]
     );
 }
 

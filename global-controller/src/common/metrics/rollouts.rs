@@ -469,6 +469,7 @@ mod tests {
             reason: String::new(),
             expedited_by: None,
             authors: rollout_core::RunAuthors::default(),
+            strategy: None,
         }];
         for run in [1, 1, 2, 2] {
             let status = status(&json!({"run": run}));

@@ -74,6 +74,7 @@ fn finished_run(name: &str, number: i64) -> Op {
         reason: String::new(),
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
+        strategy: None,
     });
     history::record_finished_runs(&before, &after).unwrap().unwrap()
 }

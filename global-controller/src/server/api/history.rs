@@ -68,6 +68,7 @@ mod tests {
             reason: "1 member failed, 0 allowed".to_owned(),
             expedited_by: None,
             authors: rollout_core::RunAuthors::default(),
+            strategy: None,
         });
         state.header.quarantine.push(Revision("7a".into()));
         assert_eq!(

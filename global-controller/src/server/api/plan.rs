@@ -320,7 +320,8 @@ fn preview_rollout(
     request: PlanRequest,
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
-    let PlanRequest { rollout: object, members: extra_members, templates, back_test_seconds, diff } = request;
+    let PlanRequest { rollout: object, members: extra_members, templates, strategies, back_test_seconds, diff } =
+        request;
     if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
@@ -328,7 +329,7 @@ fn preview_rollout(
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any(), caches.facts_of(member))));
     let uid = object.metadata.uid.clone().unwrap_or_default();
-    let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates);
+    let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates, &strategies);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
         DesiredState::Present { rollout } => rollout,
         DesiredState::Invalid { problems, .. } => {
@@ -348,11 +349,23 @@ fn preview_rollout(
     Ok(Preview { response, preflight, transitions, gates: gates.unwrap_or_default() })
 }
 
-/// Resolves a rollout as for a new run, as if the `applied` templates were on the hub.
-fn resolve_with(caches: &Caches, object: HubRollout, applied: &[RolloutAnalysisTemplate]) -> HubRollout {
+/// Resolves a rollout as for a new run, as if the `applied` templates and the `strategies` were on the hub.
+fn resolve_with(
+    caches: &Caches,
+    object: HubRollout,
+    applied: &[RolloutAnalysisTemplate],
+    strategies: &[crds::RolloutStrategy],
+) -> HubRollout {
     let gates = &caches.settings.get().gates;
     let inputs = caches.hub.read().templates.inputs(object.desired_with(gates), None, gates);
     let Some(mut inputs) = inputs else { return object };
+    // An applied strategy can reference any template.
+    inputs.current.clone_from(&caches.hub.read().templates.current);
+    inputs.current.extend(strategies.iter().map(|strategy| {
+        let (generation, json) = (strategy.metadata.generation.unwrap_or_default(), serde_json::json!(strategy.spec));
+        let strategy = AnalysisTemplate::of_strategy(&strategy.name_any(), generation, &json.to_string());
+        (strategy.name.clone(), Arc::new(strategy))
+    }));
     inputs.current.extend(applied.iter().map(|template| {
         let (name, generation) = (template.name_any(), template.metadata.generation.unwrap_or_default());
         let json = serde_json::json!(template.spec).to_string();

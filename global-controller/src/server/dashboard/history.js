@@ -17,6 +17,7 @@ export function runListItem(run, label, summary) {
   const item = group("li", "", link, ` · ${summary} · ${sentenceCase(run.outcome ?? "InProgress")}`);
   if (run.finishedAt) item.append(" ", relativeTime(Date.parse(run.finishedAt)));
   if (run.reason) item.append(`: ${run.reason}`);
+  if (run.strategy) item.append(` (strategy ${run.strategy})`);
   if (run.expeditedBy) item.append(` (expedited by ${run.expeditedBy})`);
   return item;
 }

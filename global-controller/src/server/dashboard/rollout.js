@@ -138,11 +138,12 @@ function payloadLines(data) {
   return lines;
 }
 
-function releaseLines({ queuedRevision, expeditedBy, rollback, analysisTemplates }) {
+function releaseLines({ queuedRevision, expeditedBy, rollback, strategy, analysisTemplates }) {
   const pinned = ({ name, generation, outdated }) => `${name} (generation ${generation}${outdated ? ", outdated" : ""})`;
   const lines = [
     queuedRevision && `Revision ${shortRevision(queuedRevision)} is queued`,
     expeditedBy && `Expedited by ${expeditedBy}`,
+    strategy && `Strategy: ${pinned(strategy)}`,
     analysisTemplates && `Analysis templates: ${analysisTemplates.map(pinned).join(", ")}`,
     rollback?.windowEndsAt && `Rollback window of revision ${shortRevision(rollback.revision)} ends at ${withLocalTimes(rollback.windowEndsAt)}`,
   ];

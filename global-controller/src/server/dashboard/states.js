@@ -51,6 +51,9 @@ const DEGRADED = { tone: "bad", icon: "▲", text: "Succeeded, degraded" };
 const WAITING_TITLES = {
   Withdrawal: "Withdrawing assignments",
   ArtifactUnavailable: "Artifact unavailable",
+  StrategyMissing: "Strategy not found",
+  StrategyInvalid: "Invalid strategy",
+  StrategyNotAllowed: "Strategy not allowed",
   PayloadTooLarge: "Payload too large",
   Invalid: "Invalid spec",
   HubRestored: "Hub restored from a backup",

@@ -59,6 +59,8 @@ pub(super) struct RolloutView {
     pub accepted_revision: Option<Revision>,
     pub queued_revision: Option<Revision>,
     pub expedited_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strategy: Option<crds::PinnedStrategy>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub analysis_templates: Vec<crds::PinnedTemplate>,
     pub rollback: Option<RollbackStatus>,
@@ -119,6 +121,7 @@ impl RolloutView {
             accepted_revision: status.accepted_revision,
             queued_revision: status.queued_revision,
             expedited_by: status.expedited_by,
+            strategy: status.strategy,
             analysis_templates: status.analysis_templates,
             rollback: status.rollback,
             waiting_on: status.waiting_on,

@@ -21,6 +21,7 @@ fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
         reason: String::new(),
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
+        strategy: None,
     }));
     state
 }

@@ -53,6 +53,7 @@ pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
         reason,
         expedited_by,
         authors: _,
+        strategy,
     } = run;
     crds::RunSummary {
         run: *number,
@@ -63,6 +64,7 @@ pub(crate) fn to_api_run(run: &RunHistoryEntry) -> crds::RunSummary {
         outcome: *outcome,
         reason: reason.clone(),
         expedited_by: expedited_by.clone(),
+        strategy: strategy.clone(),
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use crds::{ClusterScopeRollout, Manifest, MemberCluster, RolloutAnalysisTemplate};
+use crds::{ClusterScopeRollout, Manifest, MemberCluster, RolloutAnalysisTemplate, RolloutStrategy};
 use serde_json::Value;
 
 use crate::arguments::{Connection, Files};
@@ -29,6 +29,7 @@ pub(crate) struct AppliedObjects {
     pub rollouts: Vec<ClusterScopeRollout>,
     pub members: Vec<MemberCluster>,
     pub templates: Vec<RolloutAnalysisTemplate>,
+    pub strategies: Vec<RolloutStrategy>,
     /// Errors for objects that could not be read or were rejected. As with `kubectl apply`, the other objects are still
     /// processed.
     pub errors: Vec<String>,
@@ -51,6 +52,7 @@ pub(crate) async fn dry_run_files(connection: &Connection, files: &Files) -> Res
         match object.object().kind.as_str() {
             "ClusterScopeRollout" => applied.rollouts.push(serde_json::from_value(result).with_context(parse_error)?),
             "MemberCluster" => applied.members.push(serde_json::from_value(result).with_context(parse_error)?),
+            "RolloutStrategy" => applied.strategies.push(serde_json::from_value(result).with_context(parse_error)?),
             "RolloutAnalysisTemplate" => {
                 applied.templates.push(serde_json::from_value(result).with_context(parse_error)?);
             }

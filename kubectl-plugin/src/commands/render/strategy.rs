@@ -16,6 +16,9 @@ pub(super) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
         terms => parse_selector(&terms.join(",")).map_err(|error| anyhow!("invalid --selector: {error}"))?,
     };
     let mut spec = json!({"rolloutStrategy": {"canary": {"steps": [{"setWeight": 10}, {"setWeight": 50}]}}});
+    if let Some(name) = &options.strategy {
+        spec = json!({"strategyRef": {"name": name}});
+    }
     let values: Vec<_> = options.stages.iter().flat_map(|(_, values)| values.split(',')).map(str::to_owned).collect();
     for stage in &options.approval_before {
         ensure!(values.contains(stage), "--approval-before names \"{stage}\", which is not in --stages");
@@ -50,9 +53,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn reference_replaces_the_inline_strategy() {
+        let strategy = Some("standard".to_owned());
+        let options = TargetOptions {
+            selector: vec![],
+            clusters: vec!["a".into()],
+            stages: None,
+            approval_before: vec![],
+            strategy,
+        };
+        let expected = json!({"strategyRef": {"name": "standard"}, "targetClusters": ["a"]});
+        assert_eq!(build_rollout("web", &options).unwrap()["spec"], expected);
+    }
+
+    #[test]
     fn misspelled_approval_is_rejected() {
         let stages = Some(("env".to_owned(), "staging,prod".to_owned()));
-        let options = TargetOptions { selector: vec![], clusters: vec![], stages, approval_before: vec!["prd".into()] };
+        let options = TargetOptions {
+            selector: vec![],
+            clusters: vec![],
+            stages,
+            approval_before: vec!["prd".into()],
+            strategy: None,
+        };
         assert!(build_rollout("web", &options).is_err());
     }
 }

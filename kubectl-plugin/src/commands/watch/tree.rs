@@ -138,7 +138,7 @@ fn step_lines(
 
 /// Returns the steps and the soak of a stage, or `None` if the spec does not have the stage.
 fn steps_in_spec(rollout: &ClusterScopeRollout, stage_name: &str) -> Option<Canary> {
-    let strategy = &rollout.spec.rollout_strategy;
+    let strategy = rollout.spec.rollout_strategy.as_ref()?;
     if stage_name.is_empty() {
         return strategy.canary.clone();
     }

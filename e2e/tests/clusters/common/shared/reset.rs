@@ -56,7 +56,7 @@ impl Baseline {
         }
         playground
             .kubectl()
-            .ok(&["delete", "csro,rolloutactions,roat,ropol", "--all", "--timeout=100s"])
+            .ok(&["delete", "csro,rolloutactions,roat,ropol,rostrat", "--all", "--timeout=100s"])
             .await
             .unwrap();
         join_all(playground.member_names().iter().map(|member| restore_member(playground, member))).await;

@@ -63,7 +63,9 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
             _ => return Err(Rejection(format!("Run {} has not finished. Retry after it finishes.", run.number))),
         };
         if updates_templates {
-            let effects = ["The run takes the current analysis templates.".to_owned()].into_iter().chain(effect);
+            let strategy = if run.pipeline.strategy_name().is_some() { "strategy and " } else { "" };
+            let effects =
+                [format!("The run takes the current {strategy}analysis templates.")].into_iter().chain(effect);
             effects.collect::<Vec<_>>().join(" ")
         } else {
             effect?

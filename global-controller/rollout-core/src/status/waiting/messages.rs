@@ -150,13 +150,7 @@ impl WaitingOn {
                 "Waiting for {} to acknowledge the withdrawal. This does not delay the deletion.",
                 members.format_clusters()
             ),
-            Self::Invalid { problems } => {
-                if let [crate::Problem { value, message, scope: crate::ProblemScope::Registry, .. }] = &problems[..] {
-                    return format!("Cannot pull artifact {value}: {message}. The controller keeps trying.");
-                }
-                let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
-                format!("Invalid spec: {}. Fix the spec to continue.", format::list_bounded(&problems, format::MAX_PROBLEMS))
-            }
+            Self::Invalid { problems } => format_invalid(problems),
             Self::HubRestored { evidence } => format_hub_restored(evidence, rollout),
             Self::RolloutMissing { until } => format_rollout_missing(*until, rollout),
             Self::StoreRebuilt { run, unknown } => format_store_rebuilt(run.as_ref(), unknown, rollout),
@@ -215,7 +209,10 @@ impl WaitingOn {
                 format!("Step paused until {}: {} healthy", format::time(*until), format::clusters(*members))
             }
             Self::Approval { stage, step, steps, members } => format_approval(stage, (*step, *steps), *members, rollout),
-            Self::StageEmpty { stage } => format!(
+            Self::StageEmpty { stage, policy: Some(policy) } => format!(
+                "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages. Select a cluster of this stage that has the workload and that no other rollout has claimed."
+            ),
+            Self::StageEmpty { stage, policy: None } => format!(
                 "Stage {stage} has no clusters. A cluster must be selected by the rollout and match no earlier stage. Check the selectors and the labels of the MemberClusters, or set optional: true on the stage."
             ),
             Self::Dependency(wait) => format_dependency(wait),
@@ -243,6 +240,7 @@ impl WaitingOn {
 
 fn format_approval(stage: &str, (step, steps): (usize, usize), members: usize, rollout: &str) -> String {
     let subject = match (stage, step) {
+        ("", 0) => "to start the first step".to_owned(),
         ("", _) => format!("of step {step} of {steps}"),
         (_, 0) => format!("to start stage {stage}"),
         _ => format!("of step {step} of {steps} in stage {stage}"),
@@ -419,6 +417,28 @@ fn format_missing_source(source: &MissingSource) -> String {
     }
 }
 
+fn format_invalid(problems: &[crate::Problem]) -> String {
+    use crate::{Problem, ProblemScope};
+    match problems {
+        [Problem { value, message, scope: ProblemScope::Registry, .. }] => {
+            format!("Cannot pull artifact {value}: {message}. The controller keeps trying.")
+        }
+        [Problem { message, scope: ProblemScope::StrategyMissing, .. }] => {
+            format!("{message}. Create it, or correct spec.strategyRef.name.")
+        }
+        [Problem { message, scope: ProblemScope::StrategyInvalid, .. }] => {
+            format!("{message}. Correct the strategy or the rollout.")
+        }
+        _ => {
+            let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
+            format!(
+                "Invalid spec: {}. Fix the spec to continue.",
+                format::list_bounded(&problems, format::MAX_PROBLEMS)
+            )
+        }
+    }
+}
+
 fn format_template_problem(problem: &TemplateProblem) -> String {
     match problem {
         TemplateProblem::Missing { template, field } => {
@@ -433,6 +453,7 @@ fn format_template_problem(problem: &TemplateProblem) -> String {
             let names = format::list(names);
             format!("RolloutAnalysisTemplate {template} requires a value for {names}{hint}. Set it in {field}.args.")
         }
+        TemplateProblem::Strategy(problem) => format_invalid(std::slice::from_ref(problem)),
         TemplateProblem::Invalid(problem) => {
             format!("Invalid analysis template: {problem}. Correct the template or the rollout.")
         }

@@ -69,6 +69,11 @@ pub(super) fn format_block(
             policy.name,
             policy.problem.as_ref().map(ToString::to_string).unwrap_or_default()
         ),
+        PolicyBlock::Strategy(policy) => format!(
+            "Cannot update {clusters}: RolloutPolicy {} requires a run that follows an allowed strategy from its beginning ({}). Set spec.strategyRef to one of them. If it is set, the clusters wait for the next run.",
+            policy.name,
+            format::list(&policy.allowed_strategies)
+        ),
         PolicyBlock::Closed(policy) => {
             let cause = match policy.frozen_by.as_deref() {
                 None => "Deployment window closed".to_owned(),

@@ -88,7 +88,7 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
     if state.header.quarantine.contains(&payload.revision) && !is_finishing {
         return Some(quarantine_reason(view, payload));
     }
-    let Some(run) = run.filter(|run| !run.awaits_rerun()) else {
+    let Some(run) = run.filter(|run| !run.awaits_rerun() && !state.needs_restart(rollout, inputs)) else {
         return Some(reason_before_start(state, rollout, inputs));
     };
     match run.phase {
@@ -107,7 +107,7 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
         return Some(no_members.unwrap_or(WaitingOn::NoMembersSelected));
     }
     if let Some(stage) = run.empty_stage() {
-        return Some(WaitingOn::StageEmpty { stage: stage.name.clone() });
+        return Some(WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() });
     }
     if let Some(source) = missing_source_in_run(run, rollout, &inputs.gates).filter(|_| !run.restoring) {
         return Some(WaitingOn::SourceMissing { source });

@@ -1,0 +1,307 @@
+//! Rule 75: attempts to reach a production member without the strategy that a policy requires. No admission policy
+//! applies here, so the tenant can make any edit.
+
+use crds::ActionKind::{Abort, Approve, Resume, Rollback};
+use rollout_core::Policy;
+
+use crate::simulation::Simulation;
+use crate::simulation::metrics::configured;
+use crate::simulation::policies::{on_label, policy};
+use crate::simulation::stages::APPROVAL;
+use crate::simulation::strategies::{referencing, stages};
+
+const DENIED: &str = "StrategyNotAllowed";
+const SOAK: &str = "soak: 30s";
+const HALF: &str = "steps: [{setWeight: 50, pause: 30s}]";
+const CANARY: &str = "canary: {steps: [{setWeight: 10, pause: 30s}]}";
+const CANARY_APPROVAL: &str = "canary: {steps: [{setWeight: 10, approval: Required}]}";
+
+/// Returns a rollout that references `standard`, which a policy requires for the members named prod.
+fn required(members: &str, strategy: &str) -> Simulation {
+    let mut sim = referencing(members, strategy);
+    let prod = Policy { allowed_strategies: vec!["standard".to_owned()], ..policy("production") };
+    sim.set_policies([on_label("env", "prod", prod)]);
+    sim
+}
+
+fn with_approval() -> Simulation {
+    required("dev1 prod1", &stages(&[("dev", SOAK), ("prod", APPROVAL)]))
+}
+
+/// Returns a rollout whose v2 has passed the strategy on dev1 alone.
+fn succeeded_on_dev(strategy: &str) -> Simulation {
+    let mut sim = required("dev1 prod1", strategy);
+    sim.select_only("dev1");
+    sim.assert_ends("done", "v2 v1");
+    sim
+}
+
+#[track_caller]
+fn assert_settles(sim: &mut Simulation, reason: &str, tags: &str) {
+    sim.settle();
+    sim.assert_fleet(reason, tags);
+}
+
+#[test]
+fn rule_75_inline_or_other_strategy_waits_until_the_reference_is_set() {
+    for name in [None, Some("fast")] {
+        let mut sim = with_approval();
+        // Both copy the names of the stages.
+        sim.set_stages(&[("dev", ""), ("prod", "")]);
+        sim.apply_strategy("fast", &stages(&[("dev", "soak: 0"), ("prod", "soak: 0")]));
+        sim.reference(name);
+        assert!(format!("{:?}", sim.resolved_plan()).contains("standard"), "{:?}", sim.resolved_plan());
+        sim.assert_ends(DENIED, "v2 v1");
+        assert!(["production", "standard"].iter().all(|name| sim.message().contains(name)), "{}", sim.message());
+        sim.reference(Some("standard"));
+        assert_settles(&mut sim, "Soak", "v2 v1");
+        sim.assert_ends("Approval", "v2 v1");
+        sim.apply_action(Approve, "v2");
+        sim.assert_ends("done", "v2 v2");
+    }
+}
+
+#[test]
+fn rule_75_success_of_inline_stages_with_the_same_names_does_not_count() {
+    let mut sim = with_approval();
+    sim.join("dev2");
+    sim.reference(None);
+    sim.set_stages(&[("prod", "targetClusters: [dev2]"), ("dev", "")]);
+    sim.select_only("dev1 dev2");
+    sim.assert_ends("done", "v2 v2 v1");
+    sim.reference(Some("standard"));
+    sim.settle();
+    sim.select_only("dev1 dev2 prod1");
+    sim.assert_ends("Approval", "v2 v2 v1");
+}
+
+#[test]
+fn rule_75_widening_after_success_runs_the_strategy_again() {
+    for (strategy, reason) in [
+        (CANARY.to_owned(), "Pause"),
+        (stages(&[("dev", SOAK)]), "Soak"),
+        (stages(&[("dev", SOAK), ("prod", &format!("optional: true, {APPROVAL}"))]), "Soak"),
+    ] {
+        let mut sim = succeeded_on_dev(&strategy);
+        sim.select_only("dev1 prod1");
+        assert_settles(&mut sim, reason, "v2 v1");
+        sim.auto_approve = true;
+        sim.assert_ends("done", "v2 v2");
+        assert_eq!(sim.status.run, 2);
+    }
+}
+
+#[test]
+fn rule_75_widening_a_stage_that_has_begun_runs_the_strategy_again() {
+    for seconds in [1, 40, 90] {
+        let mut sim = required("prod1 prod2 prod3", &stages(&[("prod", &format!("{APPROVAL}, {HALF}"))]));
+        sim.settle();
+        sim.select_only("prod1");
+        sim.apply_action(Approve, "v2");
+        sim.run_for(seconds);
+        sim.select_only("prod1 prod2 prod3");
+        sim.assert_ends("Approval", "v2 v1 v1");
+    }
+}
+
+#[test]
+fn rule_75_widening_gets_no_catch_up_after_a_failure_or_a_late_rollback() {
+    for action in [Abort, Rollback] {
+        let mut sim = succeeded_on_dev(CANARY);
+        sim.release_image("v3");
+        if action == Rollback {
+            sim.run_to_completion();
+        }
+        sim.submit_action(action);
+        sim.select_only("dev1 prod1");
+        sim.assert_ends("Quarantined", "v2 v1");
+        assert_eq!(sim.state.header.catch_up_held_for.as_deref(), Some(DENIED));
+    }
+}
+
+#[test]
+fn rule_75_widening_with_a_revert_runs_the_strategy_again() {
+    let mut sim = succeeded_on_dev(CANARY);
+    sim.release_image("v3");
+    sim.select_only("dev1 prod1");
+    sim.release_image("v2");
+    sim.assert_fleet("Pause", "v2 v1");
+    sim.apply_action(Abort, "v2");
+    sim.assert_ends("Quarantined", "v2 v1");
+}
+
+#[test]
+fn rule_75_stage_cannot_be_left_out() {
+    for optional in [true, false] {
+        let strategy = stages(&[("dev", SOAK), ("pre", &format!("{SOAK}, optional: {optional}")), ("prod", SOAK)]);
+        // The stage is deselected before the run, during the stage before it, and during its own soak.
+        for (seconds, tags) in [(0, "v1 v1 v1"), (10, "v2 v1 v1"), (40, "v2 v2 v1")] {
+            let mut sim = required("dev1 pre1 prod1", &strategy);
+            if seconds > 0 {
+                sim.run_for(seconds);
+            }
+            sim.select_only("dev1 prod1");
+            assert_eq!(sim.resolved_plan().waiting_on.unwrap().reason, "StageEmpty");
+            sim.assert_ends("StageEmpty", tags);
+            assert!(sim.message().contains("production"), "{}", sim.message());
+            sim.select_only("dev1 pre1 prod1");
+            sim.assert_ends("done", "v2 v2 v2");
+        }
+    }
+}
+
+#[test]
+fn rule_75_optional_stage_is_skipped_only_if_the_hub_has_no_cluster_for_it() {
+    let mut sim = required("dev1 prod1", &stages(&[("dev", "optional: true"), ("prod", SOAK)]));
+    sim.select_only("prod1");
+    sim.assert_ends("StageEmpty", "v1 v1");
+    sim.delete_member("dev1");
+    sim.assert_ends("done", "v1 v2");
+}
+
+#[test]
+fn rule_75_skipped_or_claimed_member_does_not_pass_its_stage() {
+    let strategy = stages(&[("dev", SOAK), ("pre", "optional: true"), ("prod", SOAK)]);
+    let mut sim = required("dev1 pre1 prod1", &strategy);
+    sim.edit(|spec| spec.if_missing = Some("Skip".to_owned()));
+    sim.agents.get_mut("pre1").unwrap().live_images = None;
+    sim.run_to_completion();
+    assert_eq!((sim.reason(), sim.applied_members().len()), ("StageEmpty", 1));
+
+    let mut sim = required("dev1 prod1", &strategy);
+    sim.settle();
+    sim.join("pre1");
+    sim.claim_for("other", "pre1");
+    sim.assert_ends("StageEmpty", "v2 v1 v1");
+}
+
+#[test]
+fn rule_75_member_that_a_claim_kept_out_of_the_run_gets_no_catch_up() {
+    let mut sim = succeeded_on_dev(CANARY);
+    sim.claim_for("other", "prod1");
+    sim.select_only("dev1 prod1");
+    sim.release_image("v3");
+    sim.assert_ends("Conflicted", "v3 v1");
+    sim.release_claims("other");
+    assert_settles(&mut sim, "Pause", "v3 v1");
+}
+
+#[test]
+fn rule_75_rollout_cannot_choose_its_unapproved_canaries() {
+    for recreates in [false, true] {
+        for members in ["prod2", "prod3 prod2", "prod3 prod2 prod1"] {
+            let mut sim = required("prod1 prod2 prod3", CANARY_APPROVAL);
+            sim.assert_ends("Approval", "v2 v1 v1");
+            assert!(!recreates || sim.recreate());
+            sim.select_only(members);
+            sim.assert_ends("Approval", "v2 v1 v1");
+            sim.auto_approve = true;
+            sim.run_to_completion();
+            assert_eq!(sim.reason(), "done");
+        }
+    }
+    let mut sim = required("prod1 prod2", CANARY_APPROVAL);
+    sim.select_only("prod2");
+    assert_eq!(sim.resolved_plan().steps[0].number, 0);
+}
+
+#[test]
+fn rule_75_skipping_the_canary_does_not_promote_the_next_member() {
+    let mut sim = required("prod1 prod2", CANARY_APPROVAL);
+    sim.edit(|spec| spec.if_missing = Some("Skip".to_owned()));
+    sim.agents.get_mut("prod1").unwrap().live_images = None;
+    sim.run_to_completion();
+    assert_eq!((sim.reason(), sim.applied_members().len()), ("Approval", 0));
+    sim.auto_approve = true;
+    sim.run_to_completion();
+    assert_eq!((sim.reason(), sim.applied_members().len()), ("done", 1));
+}
+
+#[test]
+fn rule_75_recreating_the_rollout_evades_nothing() {
+    for (name, reason) in [(None, DENIED), (Some("standard"), "StageEmpty")] {
+        let mut sim = with_approval();
+        sim.assert_ends("Approval", "v2 v1");
+        assert!(sim.recreate());
+        sim.reference(name);
+        sim.select_only("prod1");
+        sim.assert_ends(reason, "v2 v1");
+    }
+}
+
+#[test]
+fn rule_75_queued_reference_does_not_count_for_the_run_ahead_of_it() {
+    let mut sim = with_approval();
+    sim.apply_strategy("standard", &format!("onNewRevision: Queue, {}", stages(&[("dev", SOAK), ("prod", APPROVAL)])));
+    sim.set_stages(&[("dev", SOAK), ("prod", "")]);
+    sim.edit(|spec| (spec.queue, spec.strategy_ref) = (true, None));
+    assert_settles(&mut sim, "Soak", "v2 v1");
+    sim.reference(Some("standard"));
+    sim.release_image("v3");
+    sim.assert_ends("Approval", "v3 v1");
+    // Nor does the run ahead count for a queued revision with an inline strategy.
+    sim.reference(None);
+    sim.release_image("v4");
+    sim.apply_action(Approve, "v3");
+    sim.assert_ends(DENIED, "v4 v3");
+}
+
+#[test]
+fn rule_75_manual_rollback_does_not_pass_a_failed_stage() {
+    let mut sim = required("dev1 prod1", &stages(&[("dev", "soak: 90s, analysis: {successRate: {}}"), ("prod", SOAK)]));
+    sim.gates = configured();
+    sim.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
+    sim.degrade("dev1");
+    sim.run_for(600);
+    sim.assert_fleet("GateFailed", "v2 v1");
+    sim.select_only("prod1");
+    assert_settles(&mut sim, "StageEmpty", "v2 v1");
+}
+
+#[test]
+fn rule_75_joining_member_catches_up_with_a_revision_that_passed_the_strategy() {
+    let mut sim = with_approval();
+    sim.auto_approve = true;
+    sim.run_to_completion();
+    sim.lose_and_adopt();
+    let mut count = 1;
+    let mut assert_catches_up = |sim: &mut Simulation| {
+        count += 1;
+        let run = sim.status.run;
+        sim.join(&format!("prod{count}"));
+        sim.settle();
+        assert_eq!((sim.count_running("v2"), sim.status.run), (count + 1, run), "{}", sim.message());
+    };
+    assert_catches_up(&mut sim);
+    sim.release_image("v3");
+    sim.apply_action(Abort, "v3");
+    assert_catches_up(&mut sim);
+    sim.release_image("v2");
+    assert_catches_up(&mut sim);
+    sim.release_image("v4");
+    sim.run_to_completion();
+    sim.apply_action(Rollback, "v4");
+    assert_catches_up(&mut sim);
+}
+
+#[test]
+fn rule_75_joining_member_extends_the_run_to_its_stage() {
+    let mut sim = required("dev1", &stages(&[("dev", SOAK), ("prod", &format!("optional: true, {APPROVAL}"))]));
+    sim.run_to_completion();
+    sim.join("prod1");
+    assert_settles(&mut sim, "Approval", "v2 v1");
+    sim.apply_action(Approve, "v2");
+    sim.assert_ends("done", "v2 v2");
+}
+
+#[test]
+fn rule_75_store_loss_does_not_turn_inline_progress_into_that_of_the_strategy() {
+    let mut sim = with_approval();
+    sim.set_stages(&[("dev", ""), ("prod", "")]);
+    sim.reference(None);
+    sim.assert_ends(DENIED, "v2 v1");
+    sim.reference(Some("standard"));
+    sim.lose_and_adopt();
+    sim.resolve_hold(Resume);
+    assert_settles(&mut sim, "Soak", "v2 v1");
+}
