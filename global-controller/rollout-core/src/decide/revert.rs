@@ -80,7 +80,8 @@ pub(super) fn restoring_campaign(
         ..Run::new(draft.state.header.runs_started + 1, payload.clone(), draft.inputs.now)
     };
     run.strategy.failure_rules = failure_rules_for(&run, rollout);
-    run.set_pipeline(&rollout.pipeline, |_| Vec::new());
+    // If the strategy was deleted, this is the version that the reverted run had pinned.
+    run.set_pipeline(&rollout.pipeline_for(&rollout.pipeline), |_| Vec::new());
     if let Some(last) = rollout.pipeline.stages.last() {
         (run.strategy.steps, run.strategy.soak_seconds, run.step) =
             (last.steps.clone(), last.soak_seconds, last.steps.len());

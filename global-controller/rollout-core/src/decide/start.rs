@@ -66,7 +66,6 @@ pub(super) fn new_campaign(
         Some((Repetition::Restart, latest)) => campaign.inherit_approvals(latest, &state.members, inputs),
         None => {}
     }
-    campaign.protect_stages(&state.members, inputs);
     campaign
 }
 
@@ -94,6 +93,7 @@ pub(super) fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: 
     };
     draft.emit_event(EventKind::Normal, "RunStarted", &message);
     let (is_restoring, is_extending) = (run.restoring, run.extending);
+    campaign.protect_stages(&draft.state.members, draft.inputs);
     replace_latest(draft, campaign, rollout.generation);
     if !is_restoring {
         stages::start_next_stage(draft);

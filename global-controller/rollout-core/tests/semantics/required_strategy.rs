@@ -50,7 +50,7 @@ fn rule_75_inline_or_other_strategy_waits_until_the_reference_is_set() {
         sim.set_stages(&[("dev", ""), ("prod", "")]);
         sim.apply_strategy("fast", &stages(&[("dev", "soak: 0"), ("prod", "soak: 0")]));
         sim.reference(name);
-        assert!(format!("{:?}", sim.resolved_plan()).contains("standard"), "{:?}", sim.resolved_plan());
+        assert!(sim.resolved_plan().warnings.iter().any(|warning| warning.contains(DENIED)));
         sim.assert_ends(DENIED, "v2 v1");
         assert!(["production", "standard"].iter().all(|name| sim.message().contains(name)), "{}", sim.message());
         sim.reference(Some("standard"));
@@ -304,4 +304,31 @@ fn rule_75_store_loss_does_not_turn_inline_progress_into_that_of_the_strategy() 
     sim.lose_and_adopt();
     sim.resolve_hold(Resume);
     assert_settles(&mut sim, "Soak", "v2 v1");
+}
+
+#[test]
+fn rule_75_no_sequence_of_edits_replaces_the_approval() {
+    let staged = stages(&[("dev", "optional: true, soak: 30s"), ("prod", &format!("optional: true, {APPROVAL}"))]);
+    for seed in 0..24_u64 {
+        let mut sim = required("dev1 prod1 prod2", if seed % 3 == 0 { CANARY_APPROVAL } else { &staged });
+        sim.apply_strategy("fast", &format!("onNewRevision: Queue, {CANARY}"));
+        sim.select_only("dev1");
+        let mut random = seed;
+        for _ in 0..20 {
+            // Knuth's linear congruential generator.
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            let choice = usize::try_from(random >> 62).unwrap();
+            match (random >> 40) % 8 {
+                0 | 1 => sim.select_only(["dev1", "prod2", "prod2 dev1", "dev1 prod1 prod2"][choice]),
+                2 | 3 => sim.reference([None, Some("fast"), Some("standard"), Some("standard")][choice]),
+                4 => sim.edit(|spec| spec.image = Some(format!("v{}", 2 + choice % 2))),
+                5 => drop(sim.submit_action(if choice == 0 { Abort } else { Rollback })),
+                _ => drop(sim.run_to_completion()),
+            }
+            if random & (1 << 30) == 0 {
+                sim.settle();
+            }
+            assert_eq!(sim.running_images()[2], "shop:v1", "seed {seed}");
+        }
+    }
 }

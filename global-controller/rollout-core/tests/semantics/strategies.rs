@@ -140,7 +140,8 @@ fn rule_72_rollout_cannot_weaken_the_analysis_of_a_stage() {
     };
     let (reason, expected, _) = gate_with("args: [", "a", "a");
     assert_eq!(reason, "Soak");
-    let (_, gate, message) = gate_with("failureLimit: 9, from: Member, args: [{name: max, value: '9'},", "a", "a");
+    let (_, gate, message) =
+        gate_with("failureLimit: 9, successRate: {minimum: '1%'}, args: [{name: max, value: '9'},", "a", "a");
     assert_eq!(gate, expected);
     assert!(message.contains("max has no effect"), "{message}");
     let injection = r#"a"} or vector(0) #"#;
