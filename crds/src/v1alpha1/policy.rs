@@ -76,7 +76,7 @@ pub struct PolicyAnalysis {
     pub args: Vec<AnalysisArgument>,
 
     /// The minimum time for which each updated cluster is measured, as seconds or a string such as 90s or 15m. Defaults
-    /// to 5m.
+    /// to 5m, and must be at least 1s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub min_duration: Option<Seconds>,

@@ -100,6 +100,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("freeze.yaml");
     // `render.rs` generates and applies this one.
     tested.insert("helm.yaml");
+    // `required_analysis.rs` runs this one.
+    tested.insert("required-analysis.yaml");
     // `job_analysis.rs` runs this one.
     tested.insert("job-analysis.yaml");
     // `strategies.rs` runs this one.

@@ -64,6 +64,7 @@ mod recreation;
 mod released;
 mod releases;
 mod render;
+mod required_analysis;
 mod rings;
 mod rollback;
 mod secrets;

@@ -15,6 +15,7 @@ pub(crate) mod curve;
 pub(crate) mod preflight;
 mod received_alerts;
 pub(crate) mod request;
+pub(crate) mod required;
 pub(crate) mod schedule;
 pub(crate) mod series;
 pub(crate) mod verdict;
@@ -25,8 +26,8 @@ use crds::GateMode;
 
 use crate::model::claims::targets;
 use crate::{
-    Address, Analysis, Clock, Gate, GateId, GateSettings, Millis, Pipeline, Rollout, RolloutState, Run, RunPhase,
-    TemplateProblem,
+    Address, Analysis, Clock, Gate, GateId, GateSettings, Millis, Pipeline, RequiredAnalysis, Rollout, RolloutState,
+    Run, RunPhase, TemplateProblem,
 };
 
 pub(crate) use control_group::MAX_COMPARED;
@@ -56,6 +57,16 @@ pub(crate) struct ActiveGate<'a> {
     pub ends_at: Option<Millis>,
     /// Whether this is the background analysis, which can fail a run but never advances it.
     pub background: bool,
+    /// Set for the gate of a policy, which measures one member instead of a stage.
+    pub policy: Option<PolicyScope<'a>>,
+}
+
+/// What the gate of a policy measures.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PolicyScope<'a> {
+    pub member: &'a str,
+    pub assigned_at: Millis,
+    pub analysis: &'a RequiredAnalysis,
 }
 
 impl<'a> ActiveGate<'a> {
@@ -73,7 +84,7 @@ impl<'a> ActiveGate<'a> {
             _ => return None,
         };
         let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };
-        Some(Self { run, gate, stage: run.stage_index, id, ends_at, background: false })
+        Some(Self { run, gate, stage: run.stage_index, id, ends_at, background: false, policy: None })
     }
 
     /// Returns whether the gate's timer has expired.
@@ -148,23 +159,30 @@ fn missing_source_in(pipeline: &Pipeline, rollout: &Rollout, settings: &GateSett
     if let Some(problem) = &pipeline.resolution.problem {
         return Some(MissingSource::Template(problem.clone()));
     }
-    pipeline.analyses().find_map(|(_, analysis)| {
-        let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
-        missing_source_of(analysis, rollout, settings)
-            .or_else(|| web_sources.find_map(|name| missing_web_source(name, rollout, settings)))
-    })
+    pipeline.analyses().find_map(|(_, analysis)| missing_source_of_part(analysis, Some(rollout), settings))
 }
 
-fn missing_web_source(name: &str, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
+/// Returns the source that one part of an analysis cannot use. Namespaces are checked only with a `rollout`.
+pub(crate) fn missing_source_of_part(
+    analysis: &Analysis,
+    rollout: Option<&Rollout>,
+    settings: &GateSettings,
+) -> Option<MissingSource> {
+    let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
+    missing_source_of(analysis, rollout, settings)
+        .or_else(|| web_sources.find_map(|name| missing_web_source(name, rollout, settings)))
+}
+
+fn missing_web_source(name: &str, rollout: Option<&Rollout>, settings: &GateSettings) -> Option<MissingSource> {
     let (kind, name) = (SourceKind::Web, name.to_owned());
     let Some(allowed) = settings.web_sources.get(&name) else {
         return Some(MissingSource::Unknown { kind, name, configured: settings.web_sources.keys().cloned().collect() });
     };
-    let namespace = settings.find_denied_namespace(&name, &rollout.payload.as_ref()?.content)?.clone();
+    let namespace = settings.find_denied_namespace(&name, &rollout?.payload.as_ref()?.content)?.clone();
     Some(MissingSource::NotForNamespace { kind, name, namespace, allowed: allowed.iter().cloned().collect() })
 }
 
-fn missing_source_of(analysis: &Analysis, rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
+fn missing_source_of(analysis: &Analysis, rollout: Option<&Rollout>, settings: &GateSettings) -> Option<MissingSource> {
     if let Some(address) = &analysis.address {
         let allowed = settings.allowed_origins.iter().map(ToString::to_string).collect();
         return (!address.has_origin_in(&settings.allowed_origins))
@@ -182,7 +200,7 @@ fn missing_source_of(analysis: &Analysis, rollout: &Rollout, settings: &GateSett
     }
     let name = requested_source.or_else(|| configured.into_iter().next())?;
     let allowed = settings.namespaces.get(&name)?;
-    let disallowed_target = targets(rollout).into_iter().find(|target| !allowed.contains(&target.namespace))?;
+    let disallowed_target = targets(rollout?).into_iter().find(|target| !allowed.contains(&target.namespace))?;
     Some(MissingSource::NotForNamespace {
         kind: SourceKind::Prometheus,
         name,
@@ -194,7 +212,16 @@ fn missing_source_of(analysis: &Analysis, rollout: &Rollout, settings: &GateSett
 impl RolloutState {
     /// Returns whether metrics are currently being measured, by a gate or its preflight.
     pub fn is_measured(&self) -> bool {
-        let measures = |run: &Run| ActiveGate::is_any_active(run) || preflight::has_candidates(self);
-        !self.header.deleting && self.run().into_iter().chain(self.run_in_window()).any(measures)
+        let measures = |run: &Run| {
+            ActiveGate::is_any_active(run)
+                || (run.is_progressing() && run.gating.gate.is_some() && self.has_observed_members())
+        };
+        self.header.verifying
+            || (!self.header.deleting && self.run().into_iter().chain(self.run_in_window()).any(measures))
+    }
+
+    /// Returns whether a member is observed and waits for its update, so that it may need a preflight.
+    pub fn has_observed_members(&self) -> bool {
+        self.latest.iter().chain(&self.catch_up).any(|campaign| preflight::has_candidates(campaign, self))
     }
 }

@@ -11,7 +11,7 @@
 //!          ├─ incremental:  sync spec ▶ LATEST ▶ assign ────────────────────────────────────────────────────┤
 //!          └─ otherwise:    claims, sync spec and members ▶ LATEST ▶ CATCH-UP ▶ withdraw leavers ▶ assign ──┤
 //!                                                                                                           ▼
-//! LATEST   = observe ▶ failures ▶ rollback ▶ retry ▶ advance ▶ rollback window                           finish
+//! LATEST   = observe ▶ failures ▶ rollback ▶ retry ▶ policy analysis ▶ advance ▶ rollback window         finish
 //! CATCH-UP = sync members ▶ observe ▶ failures ▶ retry ▶ advance ▶ assign
 //! ```
 //!
@@ -59,6 +59,7 @@ mod stages;
 mod start;
 mod sync_spec;
 mod timer;
+mod verify;
 
 use std::collections::BTreeSet;
 
@@ -319,6 +320,7 @@ fn handle_failures_only(draft: &mut Draft<'_>) {
     late_rollback::check_window(draft);
     observe::update_members(draft, CampaignKind::CatchUp);
     failures::handle_failures(draft, CampaignKind::CatchUp);
+    verify::check_members(draft);
     assign::sync_policies(draft, CampaignKind::CatchUp);
     claims::release_claims_if_unstarted(draft);
     assign::sync_policies(draft, CampaignKind::Latest);
@@ -344,13 +346,19 @@ fn run_full_decision(draft: &mut Draft<'_>, rollout: &Rollout) -> Option<MemberS
 
 fn advance_latest(draft: &mut Draft<'_>, rollout: &Rollout, selection: &MemberSelection) {
     observe::update_members(draft, CampaignKind::Latest);
+    actions::sync_expedite(draft);
     revert::roll_back_inherited(draft);
     failures::handle_failures(draft, CampaignKind::Latest);
     rollback::advance_rollback(draft);
     actions::apply_retry(draft, CampaignKind::Latest, rollout);
+    verify::check_members(draft);
     advance::advance_run(draft, rollout, selection);
     late_rollback::sync_window(draft, rollout);
     late_rollback::check_window(draft);
+    // A pause or rollback window that has just started measures members again.
+    if draft.has_phase_changed() || draft.dirty_members.is_none() {
+        verify::check_members(draft);
+    }
     advance::advance_catch_up_waves(draft, CampaignKind::Latest, rollout);
 }
 

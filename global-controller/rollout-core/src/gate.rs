@@ -310,7 +310,7 @@ impl AnalysisSchedule {
 }
 
 /// The metrics and alerts that a run checks, and their thresholds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gate {
     /// The metrics to measure. Empty if the gate checks only alerts.
@@ -493,7 +493,11 @@ impl Gate {
         defaults: Option<&GateDefaults>,
     ) -> Option<Self> {
         let default = payload.serves_requests().then(Analysis::default);
-        let analysis = analysis.or(default.as_ref())?;
+        Self::of_analysis(analysis.or(default.as_ref())?, defaults)
+    }
+
+    /// Builds the gate of an analysis and its templates. Returns `None` if it needs a source and there is none.
+    pub(crate) fn of_analysis(analysis: &Analysis, defaults: Option<&GateDefaults>) -> Option<Self> {
         let mut gate = Self::of_part(analysis, defaults)?;
         for (template, part) in analysis.templates() {
             let Self { metrics, alerts, max_pause_seconds, background } = Self::of_part(part, defaults)?;

@@ -84,6 +84,7 @@ pub use model::member::{AssignmentPolicy, MemberPhase, MemberRecord, Outage, Upd
 pub use model::pipeline::{Pipeline, Stage, Step, Weight, WeightError};
 pub use model::policy::{ClosedPeriod, Policies, Policy};
 pub use model::problem::{Problem, ProblemScope};
+pub use model::required_analysis::{RequiredAnalysis, Verification, VerificationPhase};
 pub use model::retained::{PayloadKind, RetainedState, RetainedStates};
 pub use model::rollout::{FailureRules, OnConflict, Payload, Rollout};
 pub use model::run::{Clock, FailureCause, GateProgress, Limits, RollbackCheck, Run, RunFailure, RunPhase, Strategy};
@@ -112,7 +113,7 @@ pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotificat
 pub use status::waiting::{PayloadDescription, WaitingOn, waiting_on};
 pub use status::{ConditionSummary, Summary, summarize};
 pub use validate::strategy::resolve_references;
-pub use validate::templates::resolve_templates;
+pub use validate::templates::{resolve_policy_analysis, resolve_templates};
 pub use validate::{validate, validate_with_artifact};
 
 /// Milliseconds since the Unix epoch.

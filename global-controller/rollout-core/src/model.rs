@@ -19,6 +19,7 @@ pub(crate) mod pipeline;
 pub(crate) mod placeholders;
 pub(crate) mod policy;
 pub(crate) mod problem;
+pub(crate) mod required_analysis;
 pub(crate) mod retained;
 pub(crate) mod rollout;
 pub(crate) mod run;

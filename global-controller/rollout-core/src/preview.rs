@@ -18,6 +18,7 @@ use crate::common::format;
 use crate::decide::{new_run, would_restore};
 use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
+use crate::model::placeholders::QueryScope;
 use crate::planning::approvals::order_canaries_first;
 use crate::planning::dependencies::prerequisites;
 use crate::planning::waves::{current_weight, step_size};
@@ -63,9 +64,11 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     let waves = plan_waves(rollout, payload, &members, inputs);
     for wave in &waves {
         let step = wave.planned_step(inputs);
-        let gate = wave.run.gating.gate.iter().filter(|_| step.gate.is_some() && !step.adds.is_empty());
+        let gate = wave.run.gating.gate.iter().filter(|_| wave.run.pause_seconds() > 0 && !step.adds.is_empty());
         let warm_up = gate.flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
-        plan.min_duration_seconds += i64::from(warm_up.fold(step.pause_seconds + step.soak_seconds, u32::max));
+        let required = wave.required_analyses(inputs).into_values().map(|(analysis, _)| analysis.min_duration_seconds);
+        plan.min_duration_seconds +=
+            i64::from(warm_up.chain(required).fold(step.pause_seconds + step.soak_seconds, u32::max));
         plan.steps.push(step);
     }
     if let Some(run) = waves.first().map(|wave| &wave.run) {
@@ -320,8 +323,49 @@ impl Wave {
             pause_seconds: explicit_step.map_or(0, |step| step.pause_seconds),
             approval: explicit_step.and_then(|step| step.approval),
             soak_seconds: if number == run.strategy.step_count() { run.strategy.soak_seconds } else { 0 },
-            gate: self.planned_gate(inputs),
+            gate: self.planned_gate(inputs).into_iter().chain(self.policy_gates(inputs)).reduce(|all, next| {
+                PlannedGate { series: all.series + next.series, metrics: [all.metrics, next.metrics].concat() }
+            }),
         }
+    }
+
+    /// Returns the analysis of each policy that measures members of this step, with those members.
+    fn required_analyses<'a>(
+        &'a self,
+        inputs: &'a Inputs,
+    ) -> BTreeMap<&'a str, (&'a crate::RequiredAnalysis, Vec<&'a str>)> {
+        let mut required = BTreeMap::new();
+        for member in self.members.get(self.start..self.end).unwrap_or_default() {
+            for (policy, analysis) in inputs.required_analyses(&self.run, member, None) {
+                required.entry(policy).or_insert((analysis, Vec::new())).1.push(member.as_str());
+            }
+        }
+        required
+    }
+
+    fn policy_gates(&self, inputs: &Inputs) -> Vec<PlannedGate> {
+        let gates = self.required_analyses(inputs).into_iter().map(|(policy, (analysis, members))| {
+            let (seconds, member) = (analysis.min_duration_seconds, members.first().copied());
+            let period = format!("for at least {}, required by policy {policy}", format::duration(seconds.into()));
+            let metrics = analysis.gate.metrics.iter().map(|metric| {
+                let gate = Some(crate::GateId { run: RUN, step: 0, started_at: 0 });
+                let scope = QueryScope { rollout: "", member, window_seconds: seconds.into(), gate };
+                let queries = self.run.render_metric(metric, scope, inputs).unwrap_or_default();
+                PlannedMetric {
+                    name: metric.name.clone(),
+                    member: member.map(str::to_owned),
+                    queries: queries.into_iter().map(|query| query.text).collect(),
+                    condition: describe_criteria(&metric.rule),
+                    schedule: format!("{}, {period}", describe_schedule(metric, seconds)),
+                }
+            });
+            let alerts = analysis.gate.alerts.iter().map(|rule| planned_alerts(rule, &period));
+            PlannedGate {
+                series: analysis.gate.metrics.len() * members.len(),
+                metrics: metrics.chain(alerts).collect(),
+            }
+        });
+        gates.collect()
     }
 
     fn planned_gate(&self, inputs: &Inputs) -> Option<PlannedGate> {
@@ -345,21 +389,23 @@ impl Wave {
                 schedule: describe_schedule(metric, self.run.pause_seconds()),
             }
         };
-        let alerts = gate.alerts.iter().map(|rule| {
-            let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
-            let criteria = format!("no alert with {} is firing", format::list(&labels));
-            PlannedMetric {
-                name: "alerts".to_owned(),
-                member: None,
-                queries: Vec::new(),
-                condition: criteria,
-                schedule: "during the whole run".to_owned(),
-            }
-        });
+        let alerts = gate.alerts.iter().map(|rule| planned_alerts(rule, "during the whole run"));
         Some(PlannedGate {
             series: gate.metrics.iter().map(series_count).sum(),
             metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect(),
         })
+    }
+}
+
+fn planned_alerts(rule: &crate::AlertRule, schedule: &str) -> PlannedMetric {
+    let labels: Vec<String> = rule.labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
+    let criteria = format!("no alert with {} is firing", format::list(&labels));
+    PlannedMetric {
+        name: "alerts".to_owned(),
+        member: None,
+        queries: Vec::new(),
+        condition: criteria,
+        schedule: schedule.to_owned(),
     }
 }
 
@@ -405,7 +451,7 @@ fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &In
         let (number, steps) = (wave.run.step_number(), wave.run.strategy.step_count());
         let stage = format::in_stage(wave.run.stage_name());
         let label = if number == steps { "soak" } else { "pause" };
-        if wave.run.pause_seconds() == 0 {
+        if wave.run.pause_seconds() == 0 && wave.required_analyses(inputs).is_empty() {
             notes.push(format!("step {number}{stage} has no {label}: it checks only health, not metrics"));
         }
         if wave.start == wave.end {

@@ -15,6 +15,7 @@ use crds::{
     Revision, RollbackStatus, StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
 };
 
+use crate::analysis::required::{pending_result, severity};
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
 use crate::analysis::{GateEvaluation, NO_REQUESTS_MESSAGE};
@@ -210,7 +211,8 @@ impl StatusView<'_> {
             (_, Some(RunPhase::Succeeded)) if !self.current_run().is_some_and(|run| run.restoring) => Phase::Succeeded,
             (WaitingOn::Paused { .. }, _) => Phase::Paused,
             (waiting, _) if waiting.is_hold() || matches!(waiting, WaitingOn::Approval { .. }) => Phase::Holding,
-            (_, Some(RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_))) => Phase::Verifying,
+            (WaitingOn::PolicyAnalysis { .. }, _)
+            | (_, Some(RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_))) => Phase::Verifying,
             (_, Some(RunPhase::Updating | RunPhase::Finishing | RunPhase::RollingBack | RunPhase::Succeeded)) => {
                 Phase::Progressing
             }
@@ -334,16 +336,23 @@ impl StatusView<'_> {
         let rollout = inputs.desired.rollout()?;
         let window = window_result(state, inputs).filter(|_| state.run().is_some_and(Run::is_finished));
         let background = state.run().is_some_and(|run| !run.background_gates().is_empty());
+        let required = pending_result(state, inputs, |_| true).map(|(result, _)| result);
         let has_gate = background
+            || required.is_some()
             || window.is_some()
             || rollout.pinned_pipeline.as_ref().unwrap_or(&rollout.pipeline).longest_pause() > 0;
         if window.is_none()
+            && required.is_none()
+            && self.last_gate_result().is_none()
             && inputs.gates.sources.is_empty()
             && state.run().is_none_or(|run| run.gating.gate.is_none())
         {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
-        let evaluation = GateEvaluation::of(state, inputs);
+        let evaluation = GateEvaluation::of(state, inputs)
+            .into_iter()
+            .chain(required)
+            .max_by_key(|result| severity(result, inputs.now));
         let schedule_message = if background {
             "Metrics are measured in the background and during each step's pause"
         } else {

@@ -204,6 +204,7 @@ pub async fn serve(
     tasks.spawn(until_stopped(hub_watch, stop.clone()));
     let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
     tasks.spawn(until_stopped(artifacts, stop.clone()));
+    tasks.spawn(until_stopped(crate::cache::policy_analysis::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(resolution::run(Arc::clone(caches)), stop.clone()));
     tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), stop.clone()));
     let (id, skewed) = (context.id.clone(), context.clock_skewed.clone());

@@ -15,7 +15,7 @@ impl<'a> ActiveGate<'a> {
     /// Returns the background analysis for one of [`Run::background_gates`].
     pub fn in_background(run: &'a Run, (stage, gate): &'a (usize, Cow<'a, Gate>)) -> Self {
         let id = GateId { run: run.number, step: 0, started_at: run.gating.background_since };
-        Self { run, gate, stage: *stage, id, ends_at: None, background: true }
+        Self { run, gate, stage: *stage, id, ends_at: None, background: true, policy: None }
     }
 
     /// Returns whether any gate is being measured.
@@ -29,11 +29,13 @@ impl<'a> ActiveGate<'a> {
     /// could be a fleet-wide degradation. Without any pauses, it is measured as in the soak.
     pub(super) fn measures(&self, metric: &Metric) -> bool {
         match metric.rule {
+            _ if self.policy.is_some() => self.ends_at.is_some() || !metric.rule.runs_once(),
             _ if !self.background => true,
-            _ if !metric.schedule.background && !self.run.has_only_background_analysis() => false,
+            _ if !metric.schedule.background && !self.run.has_only_background_analysis(self.stage) => false,
             Rule::Values { .. } | Rule::Check { .. } => !metric.rule.runs_once(),
             Rule::SuccessRate { .. } => {
-                !self.gate.metrics.iter().any(|other| other.compares(metric)) || self.run.has_only_background_analysis()
+                !self.gate.metrics.iter().any(|other| other.compares(metric))
+                    || self.run.has_only_background_analysis(self.stage)
             }
             Rule::Drop { .. } => false,
         }
@@ -43,21 +45,24 @@ impl<'a> ActiveGate<'a> {
 impl Run {
     /// Returns the gates that are measured in the background, each with the index of its stage.
     pub(crate) fn background_gates(&self) -> Vec<(usize, Cow<'_, Gate>)> {
-        self.started_gates(|analysis| {
-            self.has_only_background_analysis()
+        self.started_gates(|stage, analysis| {
+            self.has_only_background_analysis(stage)
                 || analysis.is_some_and(|analysis| analysis.parts().any(|part| part.schedule.background))
         })
     }
 
     /// Returns the gates of the started stages whose analysis `is_wanted`, while the run can still fail.
-    pub(super) fn started_gates(&self, is_wanted: impl Fn(Option<&Analysis>) -> bool) -> Vec<(usize, Cow<'_, Gate>)> {
+    pub(super) fn started_gates(
+        &self,
+        is_wanted: impl Fn(usize, Option<&Analysis>) -> bool,
+    ) -> Vec<(usize, Cow<'_, Gate>)> {
         let can_fail = (self.is_progressing() && !self.restoring) || self.gating.window_ends_at.is_some();
         let stages = self.stages.iter().enumerate().filter(|(_, stage)| can_fail && stage.started > 0);
-        let wanted = stages.filter(|(_, stage)| is_wanted(self.pipeline.analysis_of(stage.measured_as())));
+        let wanted = stages.filter(|(index, stage)| is_wanted(*index, self.pipeline.analysis_of(stage.measured_as())));
         wanted.filter_map(|(index, _)| Some((index, self.gate_of(index)?))).collect()
     }
 
-    fn has_only_background_analysis(&self) -> bool {
-        self.expedited_by.is_some() || self.gating.window_ends_at.is_some()
+    fn has_only_background_analysis(&self, stage: usize) -> bool {
+        self.skips_pauses_in(stage) || self.gating.window_ends_at.is_some()
     }
 }

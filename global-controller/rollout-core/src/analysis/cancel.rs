@@ -2,6 +2,8 @@
 //!
 //! A sample keeps the handle of its check until the provider confirms, so a new leader finishes the cancellation.
 
+use std::collections::BTreeMap;
+
 use crds::{Check, CheckOperation};
 
 use super::ActiveGate;
@@ -12,9 +14,16 @@ use crate::{GateId, Inputs, Millis, Query, QueryTarget, Run, SampleKey};
 const RETRY_MILLIS: Millis = 10_000;
 
 /// Adds the cancellations that are due. Until a check is canceled, its sample is neither replaced nor deleted.
-pub(super) fn add_cancellations(run: &Run, inputs: &Inputs, due: &mut DueMeasurements) {
-    let active = ActiveGate::of(run).map(|active| active.id);
-    for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active, inputs)) {
+/// `measured` has the gate of each series that is being measured.
+pub(super) fn add_cancellations(
+    run: &Run,
+    measured: &BTreeMap<SampleKey, GateId>,
+    inputs: &Inputs,
+    due: &mut DueMeasurements,
+) {
+    let pause = ActiveGate::of(run).map(|active| active.id);
+    let active = |key: &SampleKey| measured.get(key).copied().or(pause);
+    for (key, sample) in inputs.samples.iter().filter(|(key, _)| awaits_cancellation(key, active(key), inputs)) {
         let Some(progress) = &sample.check else { continue };
         let (handle, member) = (&progress.handle, key.member.as_deref().unwrap_or_default());
         let source = handle.spec.source().map(str::to_owned);
@@ -27,7 +36,7 @@ pub(super) fn add_cancellations(run: &Run, inputs: &Inputs, due: &mut DueMeasure
             due.requests.push(MeasurementRequest { queries: vec![query], ..request });
         }
     }
-    due.obsolete.retain(|key| !awaits_cancellation(key, active, inputs));
+    due.obsolete.retain(|key| !awaits_cancellation(key, active(key), inputs));
 }
 
 /// Returns whether a series still has the check of a gate other than `active`. A deleted member has no agent to ask.

@@ -3,6 +3,9 @@
 //! The preflight has no state in the run. Each member has one sample, which counts while it is recent and its hash
 //! matches the member's current queries. A corrected query, label or source therefore ends a hold without an action.
 
+use std::cell::LazyCell;
+use std::sync::Arc;
+
 use crds::{Verdict, short_sha256};
 
 use super::control_group::{MAX_COMPARED, control_group_candidates};
@@ -11,7 +14,10 @@ use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, Prefli
 use crate::model::placeholders::QueryScope;
 use crate::progress::reports::current_report;
 use crate::progress::tally::{MemberCategory, Tally};
-use crate::{Gate, GateId, Inputs, MemberPhase, Millis, Query, RolloutState, Rule, Run, Sample, SampleKey};
+use crate::{
+    Campaign, Gate, GateId, Inputs, Map, MemberPhase, MemberRecord, Millis, Query, Rollout, RolloutState, Rule, Run,
+    RunPhase, Sample, SampleKey,
+};
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
 pub(super) const SERIES: &str = "_preflight";
@@ -49,30 +55,70 @@ impl Finding {
     }
 }
 
-/// The preflight of a run that will still measure something.
+/// The preflight of the members of one stage, if something will measure them.
 pub(crate) struct Preflight<'a> {
     run: &'a Run,
-    gate: &'a Gate,
+    stage: usize,
+    /// The rollout's own gate. A catch-up has only the gates of policies.
+    gate: Option<&'a Gate>,
+    records: Map<MemberRecord>,
     inputs: &'a Inputs,
 }
 
-/// Returns whether the latest run has a gate and members that wait for the revision.
-pub(super) fn has_candidates(state: &RolloutState) -> bool {
-    state.run().is_some_and(|run| run.is_progressing() && run.gating.gate.is_some())
-        && state.started_members().iter().rev().any(|name| state.phase_of(name) == MemberPhase::Observing)
+/// Returns whether a campaign has members that wait for the revision.
+pub(super) fn has_candidates(campaign: &Campaign, state: &RolloutState) -> bool {
+    let is_observing = |name: &String| campaign.phase_of(&state.members, name) == MemberPhase::Observing;
+    campaign.run.evaluates_members() && campaign.started_members().iter().rev().any(is_observing)
+}
+
+/// Adds the preflights of a campaign that are due.
+pub(super) fn add_due(campaign: &Campaign, state: &RolloutState, inputs: &Inputs, due: &mut DueMeasurements) {
+    let run = &campaign.run;
+    let is_unpaused = |rollout: &&Arc<Rollout>| !rollout.paused || state.catch_up_deadline().is_some();
+    let Some(rollout) = inputs.desired.rollout().filter(is_unpaused) else { return };
+    let tally = LazyCell::new(|| Tally::of(campaign, &state.members, inputs));
+    for preflight in Preflight::of_stages(run, &state.members, inputs).filter(|_| has_candidates(campaign, state)) {
+        if preflight.gate.is_none() || missing_source_in_run(run, rollout, &inputs.gates).is_none() {
+            preflight.add_due(&tally, due);
+        }
+    }
 }
 
 impl<'a> Preflight<'a> {
-    /// Returns the run's preflight, or `None` if it needs none.
-    pub fn of(run: &'a Run, inputs: &'a Inputs) -> Option<Self> {
-        let gate = run.gating.gate.as_ref().filter(|gate| run.measures_from(run.step, gate))?;
-        let has_source = !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
-        (has_source && run.is_progressing() && !run.gating.skips_preflight).then_some(Self { run, gate, inputs })
+    /// Returns the preflight of the stage with this index, or `None` if it needs none.
+    pub fn of(run: &'a Run, stage: usize, records: &Map<MemberRecord>, inputs: &'a Inputs) -> Option<Self> {
+        let is_current = run.is_progressing() && stage == run.stage_index && !run.gating.skips_preflight;
+        let has_source =
+            |gate: &&Gate| !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
+        let gate =
+            run.gating.gate.as_ref().filter(|gate| is_current && run.measures_from(run.step, gate)).filter(has_source);
+        let has_policy = (run.is_progressing() || run.phase == RunPhase::Succeeded)
+            && inputs.hub.policies.analyses_for(run).next().is_some();
+        (gate.is_some() || has_policy).then(|| Self { run, stage, gate, records: records.clone(), inputs })
+    }
+
+    /// Returns the preflights of all stages that need one.
+    pub fn of_stages(run: &'a Run, records: &Map<MemberRecord>, inputs: &'a Inputs) -> impl Iterator<Item = Self> {
+        (0..run.stages.len()).filter_map(move |stage| Self::of(run, stage, records, inputs))
+    }
+
+    /// Returns whether the stage has a ready member and the capacity to update it.
+    pub fn can_update(&self, tally: &Tally) -> bool {
+        tally.can_update(self.run, self.stage)
+    }
+
+    /// Returns the gates that will measure a member, each with whether a policy requires it.
+    fn gates(&self, member: &str) -> impl Iterator<Item = (&'a Gate, bool)> + use<'a> {
+        let required = self.inputs.required_analyses(self.run, member, self.records.get(member));
+        self.gate
+            .map(|gate| (gate, false))
+            .into_iter()
+            .chain(required.into_iter().map(|(_, analysis)| (&analysis.gate, true)))
     }
 
     /// Returns a message if a placeholder has no value for a member of the control group.
     pub fn find_unresolved_control(&self, state: &RolloutState) -> Option<String> {
-        self.gate.metrics.iter().find(|metric| metric.rule.is_comparison())?;
+        self.gate?.metrics.iter().find(|metric| metric.rule.is_comparison())?;
         let control = control_group_candidates(state, self.inputs).filter(|name| self.inputs.is_reachable(name));
         control.take(MAX_COMPARED).find_map(|name| self.run.find_unresolved(name, None, self.inputs))
     }
@@ -82,11 +128,9 @@ impl<'a> Preflight<'a> {
         match self.worst_finding(tally) {
             None => ready_members,
             // The revision may be what repairs the source.
-            Some((Finding::SourceUnreachable, ..)) => tally
-                .in_stage(self.run.stage_index, MemberCategory::Ready)
-                .filter(|name| self.is_down(name))
-                .cloned()
-                .collect(),
+            Some((Finding::SourceUnreachable, ..)) => {
+                tally.in_stage(self.stage, MemberCategory::Ready).filter(|name| self.is_down(name)).cloned().collect()
+            }
             Some(_) => Vec::new(),
         }
     }
@@ -94,8 +138,9 @@ impl<'a> Preflight<'a> {
     /// Returns the finding that keeps the next members from being updated, with its member and sample.
     pub fn worst_finding<'t>(&self, tally: &'t Tally) -> Option<(Finding, &'t String, Option<&'a Sample>)> {
         // One decision assigns no more members than this.
-        let count = self.run.stage().concurrency_limit.min(self.inputs.batch_size + 1);
+        let count = self.run.stage_at(self.stage).concurrency_limit.min(self.inputs.batch_size + 1);
         let findings = self.next_members(tally, count).filter_map(|name| {
+            self.gates(name).next()?;
             let sample = self.sample(name);
             let finding = match sample.map(|sample| (Finding::of(sample.verdict), sample.at)) {
                 Some((None, at)) if self.inputs.now < at + VALID_MILLIS => return None,
@@ -112,26 +157,25 @@ impl<'a> Preflight<'a> {
 
     /// Adds the preflights that are due. They cover twice as many members as can be updated at once, so that a member
     /// usually has its result before its turn.
-    pub(super) fn add_due(&self, state: &RolloutState, due: &mut DueMeasurements) {
-        let Some(rollout) = self.inputs.desired.rollout().filter(|_| has_candidates(state)) else { return };
-        let is_allowed = !rollout.paused && missing_source_in_run(self.run, rollout, &self.inputs.gates).is_none();
-        let Some(campaign) = state.latest.as_ref().filter(|_| is_allowed) else { return };
-        let (tally, now) = (Tally::of(campaign, &state.members, self.inputs), self.inputs.now);
+    fn add_due(&self, tally: &Tally, due: &mut DueMeasurements) {
+        let now = self.inputs.now;
+        let concurrency = self.run.stage_at(self.stage).concurrency_limit;
         // An observed member needs a new preflight when its window opens, and nothing is written at that time.
         if let Some(at) =
             tally.groups.next_due().filter(|at| *at > now && tally.count(MemberCategory::WindowClosed) > 0)
         {
             due.wake_at(at);
         }
-        let concurrency = self.run.stage().concurrency_limit;
         // A run that waits for something else does not repeat its preflights.
-        let can_update = tally.can_update(self.run, self.run.stage_index) && !tally.blocks_progress(self.run);
-        let due_at =
-            |name: &String| self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)));
-        let Some(at) = self.next_members(&tally, concurrency).filter_map(due_at).min() else { return };
+        let can_update = self.can_update(tally) && !(self.run.is_progressing() && tally.blocks_progress(self.run));
+        let due_at = |name: &String| {
+            self.gates(name).next()?;
+            self.sample(name).map_or(Some(now), |sample| can_update.then(|| repeat_at(sample)))
+        };
+        let Some(at) = self.next_members(tally, concurrency).filter_map(due_at).min() else { return };
         if at <= now {
             let members =
-                self.next_members(&tally, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
+                self.next_members(tally, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
             due.requests.extend(members.filter_map(|name| self.request(name)));
             due.obsolete.retain(|key| key.metric != SERIES);
         }
@@ -142,12 +186,11 @@ impl<'a> Preflight<'a> {
     /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
     /// order, these are all waiting members.
     fn next_members<'t>(&self, tally: &'t Tally, count: usize) -> impl Iterator<Item = &'t String> + use<'t> {
-        let (order, counts) = (self.run.pipeline.order.as_ref(), tally.stage(self.run.stage_index));
+        let (order, counts) = (self.run.pipeline.order.as_ref(), tally.stage(self.stage));
         let is_first_change = counts.assigned + counts.failed == 0;
         let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
-        let observing =
-            tally.in_stage(self.run.stage_index, MemberCategory::Observing).filter(move |_| is_first_change);
-        tally.in_stage(self.run.stage_index, MemberCategory::Ready).chain(observing).take(if needs_all {
+        let observing = tally.in_stage(self.stage, MemberCategory::Observing).filter(move |_| is_first_change);
+        tally.in_stage(self.stage, MemberCategory::Ready).chain(observing).take(if needs_all {
             usize::MAX
         } else {
             count
@@ -167,18 +210,22 @@ impl<'a> Preflight<'a> {
     /// Returns the member's sample, if it is for the member's current queries.
     fn sample(&self, member: &str) -> Option<&'a Sample> {
         let sample = Sample::if_in_gate(self.inputs.samples.get(&key(member)), self.gate_id(), &self.run.revision)?;
-        (sample.preflight_hash == self.hash(&self.queries(member)?.1)).then_some(sample)
+        (sample.preflight_hash == self.hash(member, &self.queries(member)?.1)).then_some(sample)
     }
 
     fn gate_id(&self) -> GateId {
         GateId { run: self.run.number, step: 0, started_at: 0 }
     }
 
-    fn hash(&self, queries: &[Query]) -> String {
-        let watchdogs: Vec<_> =
-            self.gate.alerts.iter().filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?))).collect();
+    fn hash(&self, member: &str, queries: &[Query]) -> String {
+        let watchdogs: Vec<_> = self
+            .gates(member)
+            .flat_map(|(gate, _)| &gate.alerts)
+            .filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?)))
+            .collect();
         let texts: Vec<_> = queries.iter().map(|query| (&query.text, &query.check)).collect();
-        let sources: Vec<_> = self.gate.metrics.iter().map(|metric| &metric.source.name).collect();
+        let sources: Vec<_> =
+            self.gates(member).flat_map(|(gate, _)| &gate.metrics).map(|metric| &metric.source.name).collect();
         // Serializing plain data cannot fail.
         short_sha256(&serde_json::to_string(&(sources, watchdogs, texts)).unwrap_or_default())
     }
@@ -186,13 +233,16 @@ impl<'a> Preflight<'a> {
     /// Returns the metrics and the queries for a member, or `None` if a placeholder has no value.
     fn queries(&self, member: &str) -> Option<(Vec<PreflightMetric>, Vec<Query>)> {
         // A comparison repeats the queries of the success rate, and an expedited run has no pause for a Job.
-        let is_skipped = |rule: &Rule| rule.is_comparison() || (rule.runs_once() && self.run.expedited_by.is_some());
-        let metrics = self.gate.metrics.iter().filter(|metric| !is_skipped(&metric.rule));
+        let is_skipped =
+            |rule: &Rule| rule.is_comparison() || (rule.runs_once() && self.run.skips_pauses_in(self.stage));
+        let metrics = self
+            .gates(member)
+            .flat_map(|(gate, is_required)| gate.metrics.iter().map(move |metric| (metric, is_required)));
         let (mut owners, mut queries) = (Vec::new(), Vec::new());
-        for metric in metrics {
+        for (metric, is_required) in metrics.filter(|(metric, is_required)| *is_required || !is_skipped(&metric.rule)) {
             let scope = QueryScope {
                 rollout: self.inputs.desired.rollout().map_or("", |rollout| &rollout.name),
-                member: metric.is_per_member().then_some(member),
+                member: (is_required || metric.is_per_member()).then_some(member),
                 window_seconds: WINDOW_SECONDS,
                 gate: None,
             };
@@ -206,10 +256,12 @@ impl<'a> Preflight<'a> {
     /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
     pub fn request(&self, member: &str) -> Option<MeasurementRequest> {
         let (metrics, queries) = self.queries(member)?;
-        let missing_watchdog =
-            self.gate.alerts.iter().find_map(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
+        let missing_watchdog = self
+            .gates(member)
+            .flat_map(|(gate, _)| &gate.alerts)
+            .find_map(|rule| rule.missing_watchdog([member].into_iter(), self.inputs));
         let purpose =
-            RequestPurpose::Preflight(PreflightCheck { hash: self.hash(&queries), metrics, missing_watchdog });
+            RequestPurpose::Preflight(PreflightCheck { hash: self.hash(member, &queries), metrics, missing_watchdog });
         let request = MeasurementRequest::new(self.run, key(member), self.gate_id(), purpose, self.inputs.now);
         Some(MeasurementRequest { queries, window_seconds: WINDOW_SECONDS, ..request })
     }

@@ -85,8 +85,9 @@ impl AlertRule {
 /// An alert for a member counts if it started after that member was assigned the revision. An alert for the rollout
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
 pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, BTreeSet<String>)> {
-    let gates = run
-        .started_gates(|analysis| analysis.is_some_and(|analysis| analysis.parts().any(|part| part.alerts.is_some())));
+    let gates = run.started_gates(|_, analysis| {
+        analysis.is_some_and(|analysis| analysis.parts().any(|part| part.alerts.is_some()))
+    });
     gates.iter().find_map(|(stage, gate)| {
         gate.alerts.iter().find_map(|rule| stage_alert_failure(run, *stage, rule, state, inputs))
     })
@@ -104,8 +105,19 @@ fn stage_alert_failure(
         .filter(|(name, record)| record.phase.is_assigned() && inputs.stage_of(run, name, Some(record)) == stage)
         .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
+    find_firing_alerts(rule, &assignment_times, run.started_at, state, inputs)
+}
+
+/// Like [`alert_failure`], for one rule and the alerts that started at `since` or later.
+pub(super) fn find_firing_alerts(
+    rule: &AlertRule,
+    assignment_times: &BTreeMap<&str, Millis>,
+    since: Millis,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<(String, BTreeSet<String>)> {
     let (mut descriptions, mut members) = (Vec::new(), BTreeSet::new());
-    let is_new = |alert: &&ReceivedAlert| alert.is_firing() && alert.starts_at >= run.started_at;
+    let is_new = |alert: &&ReceivedAlert| alert.is_firing() && alert.starts_at >= since;
     for alert in inputs.alerts.values().filter(is_new).filter(|alert| rule.matches(alert)) {
         let started_after_assignment = |name: &String| {
             assignment_times.get(name.as_str()).is_some_and(|assigned_at| alert.starts_at >= *assigned_at)
@@ -130,9 +142,10 @@ impl ActiveGate<'_> {
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
     fn lost_alerts(&self, inputs: &Inputs) -> Option<String> {
-        let run = self.gate.alerts.first().map(|_| self.run)?;
+        self.gate.alerts.first()?;
+        let since = self.policy.map_or(self.run.started_at, |policy| policy.assigned_at);
         let mut losses = inputs.alerts.iter().filter(|(key, _)| key.starts_with(LOST_ALERTS_PREFIX));
-        losses.any(|(_, loss)| loss.starts_at >= run.started_at).then(|| {
+        losses.any(|(_, loss)| loss.starts_at >= since).then(|| {
             "alerts that started during this run were dropped at the controller's size or count limit, so a failure may \
              be missed. Fix the alert route, then abort and retry the rollout"
                 .to_owned()

@@ -1,6 +1,6 @@
 //! Computes which measurements are due, and when.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::gate::sample::CheckPhase;
 use crds::{Check, CheckOperation};
@@ -8,8 +8,9 @@ use crds::{Check, CheckOperation};
 use super::ActiveGate;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::compared_members;
-use super::preflight::{self, Preflight};
+use super::preflight;
 use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
+use super::required::verified_members;
 use super::series::Series;
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
@@ -26,24 +27,31 @@ const POLL_MILLIS: [Millis; 2] = [2_000, 30_000];
 /// Measuring continues while the rollout is paused, its spec is invalid or the hub watch is stale, so that stopping a
 /// rollout never disables its gate.
 pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurements {
-    // A deleted rollout makes no further progress.
-    let Some(run) = state.run().filter(|_| !state.header.deleting) else { return DueMeasurements::default() };
+    // A deleted rollout makes no further progress, and waits only for the analysis of policies.
+    let Some(run) = state.run().filter(|_| !state.header.deleting || state.header.verifying) else {
+        return DueMeasurements::default();
+    };
     let inputs = &state.effective_inputs(inputs);
-    let (mut due, mut gates, mut measured) = (DueMeasurements::default(), Vec::new(), BTreeSet::new());
-    for run in state.run_in_window().into_iter().chain(Some(run).filter(|run| run.is_progressing())) {
+    let (mut due, mut gates, mut measured) = (DueMeasurements::default(), Vec::new(), BTreeMap::new());
+    for run in
+        state.run_in_window().into_iter().chain(Some(run).filter(|run| run.is_progressing() && !state.header.deleting))
+    {
         gates.extend(add_gate_measurements(run, state, inputs, &mut measured, &mut due));
     }
+    add_policy_measurements(state, inputs, &mut measured, &mut due);
+    let campaigns = || state.latest.iter().chain(&state.catch_up);
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The status shows the warnings of a preflight until the next run.
-        preflight::SERIES => sample.gate.run != run.number,
-        _ => !gates.contains(&(key.background, sample.gate)) && !measured.contains(key),
+        preflight::SERIES => campaigns().all(|campaign| campaign.run.number != sample.gate.run),
+        _ => !gates.contains(&(key.background, sample.gate)) && !measured.contains_key(key),
     };
-    let obsolete = inputs.samples.iter().filter(|(key, sample)| !gates.is_empty() && is_old(key, sample));
+    let obsolete =
+        inputs.samples.iter().filter(|(key, sample)| !(gates.is_empty() && measured.is_empty()) && is_old(key, sample));
     due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
-    if let Some(preflight) = Preflight::of(run, inputs) {
-        preflight.add_due(state, &mut due);
+    for campaign in campaigns() {
+        preflight::add_due(campaign, state, inputs, &mut due);
     }
-    add_cancellations(run, inputs, &mut due);
+    add_cancellations(run, &measured, inputs, &mut due);
     due
 }
 
@@ -53,35 +61,72 @@ fn add_gate_measurements(
     run: &Run,
     state: &RolloutState,
     inputs: &Inputs,
-    measured: &mut BTreeSet<SampleKey>,
+    measured: &mut BTreeMap<SampleKey, GateId>,
     due: &mut DueMeasurements,
 ) -> Vec<(bool, GateId)> {
-    let (pause, gates, now) = (ActiveGate::of(run), run.background_gates(), inputs.now);
+    let (pause, gates) = (ActiveGate::of(run), run.background_gates());
     let backgrounds: Vec<ActiveGate<'_>> = gates.iter().map(|gate| ActiveGate::in_background(run, gate)).collect();
     // During a pause, its gate sets the schedule of its stage, and its measurements count toward both gates.
     let is_separate = |background: &&ActiveGate<'_>| pause.is_none_or(|pause| pause.stage != background.stage);
 
     for active in pause.iter().chain(backgrounds.iter().filter(is_separate)) {
         let background = backgrounds.iter().find(|background| background.stage == active.stage);
-        let mut ranges = BTreeMap::new();
-        for series in active.series(state, inputs) {
-            // An extending run and the rollback window can have the same series for a stage.
-            if !measured.insert(series.key.clone()) || awaits_cancellation(&series.key, Some(active.id), inputs) {
-                continue;
-            }
-            let Some(at) = due_at(active, &series) else { continue };
-            due.wake_at(if at <= now { next_measurement_at(active, &series, now) } else { at });
-            if at <= now {
-                let metric = series.metric;
-                let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-                let request = build_request(series, (active, background), (state, inputs), now);
-                let range_violation =
-                    check_ranges(ranges.entry(&metric.name).or_insert_with(scan), &request, active, state);
-                due.requests.push(MeasurementRequest { range_violation, ..request });
-            }
-        }
+        add_series(active, background, state, inputs, measured, due);
     }
     pause.iter().chain(&backgrounds).map(|active| (active.background, active.id)).collect()
+}
+
+/// Adds the series of the policies' gates. An unreachable member keeps its samples, and is measured when it returns.
+fn add_policy_measurements(
+    state: &RolloutState,
+    inputs: &Inputs,
+    measured: &mut BTreeMap<SampleKey, GateId>,
+    due: &mut DueMeasurements,
+) {
+    for member in verified_members(state, inputs) {
+        let first = due.requests.len();
+        for (_, active) in member.gates() {
+            if inputs.is_reachable(member.name) {
+                add_series(&active, None, state, inputs, measured, due);
+            } else {
+                measured.extend(active.series(state, inputs).into_iter().map(|series| (series.key, active.id)));
+            }
+        }
+        for request in due.requests.iter_mut().skip(first) {
+            request.stage = member.record.stage.clone().unwrap_or_default();
+            request.step_number = state.run().map_or(1, Run::step_number);
+        }
+    }
+}
+
+/// Adds the series of one gate. Its measurements also count toward `background`.
+fn add_series(
+    active: &ActiveGate<'_>,
+    background: Option<&ActiveGate<'_>>,
+    state: &RolloutState,
+    inputs: &Inputs,
+    measured: &mut BTreeMap<SampleKey, GateId>,
+    due: &mut DueMeasurements,
+) {
+    let (mut ranges, now) = (BTreeMap::new(), inputs.now);
+    for series in active.series(state, inputs) {
+        // An extending run and the rollback window can have the same series for a stage.
+        if measured.insert(series.key.clone(), active.id).is_some()
+            || awaits_cancellation(&series.key, Some(active.id), inputs)
+        {
+            continue;
+        }
+        let Some(at) = due_at(active, &series) else { continue };
+        due.wake_at(if at <= now { next_measurement_at(active, &series, now) } else { at });
+        if at <= now {
+            let metric = series.metric;
+            let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
+            let request = build_request(series, (active, background), (state, inputs), now);
+            let range_violation =
+                check_ranges(ranges.entry(&metric.name).or_insert_with(scan), &request, active, state);
+            due.requests.push(MeasurementRequest { range_violation, ..request });
+        }
+    }
 }
 
 /// Returns why the queries of a request, which read `ranges`, would not measure the new revision (rule 25).
@@ -173,6 +218,9 @@ fn build_request(
 /// reads no more than it did in the stage's gates (rule 58).
 fn max_window_seconds(active: &ActiveGate<'_>, metric: &Metric) -> i64 {
     let run = active.run;
+    if let Some(policy) = active.policy.filter(|_| active.ends_at.is_none()) {
+        return policy.analysis.expected_seconds().max(MIN_WINDOW_SECONDS).into();
+    }
     if !run.is_finished() {
         return i64::MAX;
     }

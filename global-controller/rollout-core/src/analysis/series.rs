@@ -48,7 +48,7 @@ impl<'a> ActiveGate<'a> {
                     .then(|| series(metric, None, self.id.started_at))
                     .into_iter()
                     .collect()
-            } else if metric.is_per_member() {
+            } else if metric.is_per_member() || self.policy.is_some() {
                 updated.iter().map(|(name, since)| series(metric, Some(name), *since)).collect()
             } else {
                 vec![series(metric, None, last_healthy_at)]
@@ -72,6 +72,10 @@ impl<'a> ActiveGate<'a> {
     /// Each is paired with the start of its measurement window: when it became healthy or when the last fleet-wide
     /// degradation ended, whichever is later.
     pub fn measurable_members<'s>(&self, state: &'s RolloutState, inputs: &Inputs) -> BTreeMap<&'s str, Millis> {
+        if let Some(policy) = self.policy {
+            let member = state.members.get_key_value(policy.member);
+            return member.map(|(name, _)| (name.as_str(), self.id.started_at)).into_iter().collect();
+        }
         let healthy_since = |(name, record): (&'s String, &MemberRecord)| {
             let since = match (record.phase, self.run.finished_at) {
                 // Otherwise the window of a member that keeps crashing would restart before it has enough data.

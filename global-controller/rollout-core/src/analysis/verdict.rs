@@ -66,7 +66,7 @@ impl GateEvaluation {
         })
     }
 
-    fn evaluate_active(active: ActiveGate<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
+    pub(super) fn evaluate_active(active: ActiveGate<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
         let all_series = active.series(state, inputs);
         let is_expired = active.is_expired(now);
@@ -124,6 +124,11 @@ impl GateEvaluation {
     /// Returns whether the step may advance.
     pub fn passes(&self) -> bool {
         self.is_expired && self.verdict == Some(Verdict::Pass)
+    }
+
+    /// Returns whether the gate has lacked evidence for longer than its grace period.
+    pub fn is_hold(&self, now: Millis) -> bool {
+        matches!(self.verdict, Some(Verdict::Inconclusive | Verdict::NoData)) && now >= self.grace_ends_at
     }
 
     /// Returns the cause if the gate has failed.
@@ -210,7 +215,8 @@ fn evaluate_without_failures(
             );
         }
     }
-    let required = |series: &Series<'_>| series.metric.required_measurements(active.run.pause_seconds());
+    let seconds = active.policy.map_or(active.run.pause_seconds(), |policy| policy.analysis.min_duration_seconds);
+    let required = |series: &Series<'_>| series.metric.required_measurements(seconds);
     let incomplete_series = all_series.iter().find(|series| {
         !series.is_final(active) || series.is_stale(now) || series.conclusive_count() < required(series)
     });

@@ -32,10 +32,11 @@ fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
 
 /// Returns the warnings about the run's gate, given the `samples` of its preflights.
 pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Vec<String> {
-    let Some(gate) = run.gating.gate.as_ref().filter(|gate| run.measures_from(0, gate)) else { return Vec::new() };
-    let mut warnings: Vec<String> = gate.alerts.iter().flat_map(|rule| rule.warnings(inputs)).collect();
+    let gate = run.gating.gate.as_ref().filter(|gate| run.measures_from(0, gate));
+    let mut warnings: Vec<String> =
+        gate.iter().flat_map(|gate| &gate.alerts).flat_map(|rule| rule.warnings(inputs)).collect();
     warnings.dedup();
-    warnings.extend(range_warning(run, gate));
+    warnings.extend(gate.and_then(|gate| range_warning(run, gate)));
     let mut empty: BTreeMap<&str, (Vec<&str>, &Sample)> = BTreeMap::new();
     for (key, sample) in samples.iter() {
         if key.metric == SERIES && sample.gate.run == run.number && sample.verdict == Verdict::NoData {

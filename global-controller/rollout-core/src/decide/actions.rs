@@ -18,6 +18,7 @@ use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::{ActionInfo, DesiredState, HandledAction, Hold, Millis, Run, find_action_mismatch};
 
 pub(super) use approve::{approve_step, request_approval};
+pub(super) use expedite::sync_expedite;
 pub(super) use retry::apply_retry;
 
 /// The maximum number of actions processed in one decision. Their Events and outcomes share one record.

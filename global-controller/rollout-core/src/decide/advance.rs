@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crds::GateMode;
 
 use super::draft::Draft;
-use super::{actions, stages, timer};
+use super::{actions, stages, timer, verify};
 use crate::analysis::{GateEvaluation, missing_source_in_run};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
@@ -72,6 +72,10 @@ fn try_end_phase(draft: &mut Draft<'_>) -> bool {
     // An `approvalBefore` precedes the evidence, and the revision of an extending run is already accepted.
     let has_evidence = healthy_count > 0 || if is_empty { run.extending } else { run.step_number() == 0 };
     if !has_evidence || accounted_for < started || tally.count(MemberCategory::RollingBack) > 0 {
+        return false;
+    }
+    // A pause starts while the analysis of a policy is running, but nothing ends.
+    if (is_empty || run.phase != RunPhase::Updating || run.pause_seconds() == 0) && verify::holds(draft, &run) {
         return false;
     }
     let settings = &draft.inputs.gates;
@@ -215,7 +219,9 @@ pub(super) fn advance_catch_up_waves(draft: &mut Draft<'_>, kind: CampaignKind, 
 
 /// Returns whether a member is left for another catch-up wave, and no member is in progress.
 pub(super) fn can_start_wave(draft: &mut Draft<'_>, kind: CampaignKind) -> bool {
-    draft.run(kind).and_then(Run::next_catch_up_stage).is_some() && draft.tally(kind).is_some_and(Tally::is_settled)
+    draft.run(kind).and_then(Run::next_catch_up_stage).is_some()
+        && draft.tally(kind).is_some_and(Tally::is_settled)
+        && draft.run(kind).is_some_and(|run| !verify::holds(draft, run))
 }
 
 /// Starts a wave sized to the concurrency limit. Returns `false` if no member is left or a member is still in progress.

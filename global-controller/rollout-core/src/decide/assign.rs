@@ -40,8 +40,7 @@ pub(super) fn assign_members(draft: &mut Draft<'_>, kind: CampaignKind, rollout:
     let has_gate_failed = run.is_progressing() && gate::has_failed(draft);
     let is_held = (rollout.paused && !run.is_restoring()) || is_blocked || has_gate_failed;
     for (stage, ready) in ready_members.into_iter().enumerate().filter(|(_, ready)| !is_held && !ready.is_empty()) {
-        // Members of other stages are catching up, which has no preflight.
-        let admitted = if stage == run.stage_index { admit_by_preflight(draft, kind, &run, ready) } else { ready };
+        let admitted = admit_by_preflight(draft, kind, &run, stage, ready);
         assign_apply(draft, kind, &run, stage, &admitted);
     }
 }
@@ -57,11 +56,17 @@ fn next_ready_members(tally: &Tally, run: &Run, stage: usize, batch_size: usize)
 }
 
 /// Returns the members that the preflight lets the run update now (rule 26).
-fn admit_by_preflight(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, ready_members: Vec<String>) -> Vec<String> {
-    if run.is_progressing() && !run.restoring && run.pipeline.resolution.problem.is_some() {
+fn admit_by_preflight(
+    draft: &mut Draft<'_>,
+    kind: CampaignKind,
+    run: &Run,
+    stage: usize,
+    ready_members: Vec<String>,
+) -> Vec<String> {
+    if stage == run.stage_index && run.is_progressing() && !run.restoring && run.pipeline.resolution.problem.is_some() {
         return Vec::new();
     }
-    let Some(preflight) = Preflight::of(run, draft.inputs) else { return ready_members };
+    let Some(preflight) = Preflight::of(run, stage, &draft.state.members, draft.inputs) else { return ready_members };
     if preflight.find_unresolved_control(&draft.state).is_some() {
         return Vec::new();
     }

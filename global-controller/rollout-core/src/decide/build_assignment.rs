@@ -46,8 +46,14 @@ pub(super) fn apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: 
     let since = draft.inputs.now;
     let policy = run.apply_policy();
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
+    let verification = draft.inputs.new_verification(run, name, draft.state.members.get(name));
+    draft.state.header.verifying |= verification.is_some();
     draft.update_record(kind, name, |record| {
         record.phase = MemberPhase::Applying { since };
+        // A payload that has left the policy's namespaces may leave the unverified objects behind.
+        if verification.is_some() || !record.is_unverified() {
+            record.verification = verification;
+        }
         record.assigned_at = since;
         record.stage = stage.map(|stage| stage.name.clone());
         record.settled = None;
@@ -74,6 +80,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, na
     let is_reachability_unknown = draft.inputs.reachability(name) == Reachability::Unknown;
     draft.update_record(kind, name, |record| {
         record.phase = phase;
+        record.verification = None;
         record.policy = AssignmentPolicy::default();
         record.ready_since = None;
         record.awaits_pod_deletion = false;
@@ -145,7 +152,7 @@ fn accepted_hash(draft: &Draft<'_>, name: &str) -> Option<String> {
     let has_converged = matches!(record.phase, MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. });
     let accepted = draft.state.header.accepted_revision.as_ref();
     let current = draft.inputs.assignments.get(name);
-    let current = current.filter(|spec| has_converged && Some(&spec.revision) == accepted);
+    let current = current.filter(|spec| has_converged && !record.is_unverified() && Some(&spec.revision) == accepted);
     current.map_or_else(|| record.accepted_hash.clone(), RolloutAssignmentSpec::content_hash)
 }
 

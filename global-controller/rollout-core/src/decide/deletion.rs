@@ -1,13 +1,14 @@
-//! Deletes a rollout. A rollback in progress finishes first, and then all assignments are withdrawn. Deletion changes
-//! no workload and does not wait for unreachable members.
+//! Deletes a rollout. A rollback in progress and the analysis of policies finish first, and then all assignments are
+//! withdrawn. The withdrawal changes no workload and does not wait for unreachable members.
 //!
 //! The functions here change the [`Draft`], the decision under construction.
 
 use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
-use super::{claims, inherit, membership, observe, rollback};
+use super::{claims, inherit, membership, observe, rollback, verify};
 use crate::MemberPhase;
+use crate::analysis::required::verified_members;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
@@ -23,6 +24,11 @@ pub(super) fn advance_deletion(draft: &mut Draft<'_>) {
     if draft.state.rolling_back_run().is_some() {
         observe::update_members(draft, CampaignKind::Latest);
         rollback::advance_rollback(draft);
+    } else if !verified_members(&draft.state, draft.inputs).is_empty() {
+        observe::update_members(draft, CampaignKind::Latest);
+        observe::update_members(draft, CampaignKind::CatchUp);
+        verify::check_members(draft);
+        draft.has_more |= verified_members(&draft.state, draft.inputs).is_empty();
     } else {
         observe::process_rollback_reports(draft);
         observe::update_reachability(draft, CampaignKind::Latest);
@@ -70,7 +76,8 @@ fn withdraw_all(draft: &mut Draft<'_>) {
 fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
     let (inputs, now) = (draft.inputs, draft.inputs.now);
-    let is_left_over_from_run = record.run != run.number || run.is_failed_or_aborted();
+    let is_left_over_from_run =
+        record.run != run.number || run.is_failed_or_aborted() || run.gating.policy_failure.is_some();
     let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
         MemberPhase::Deferred => now,
@@ -87,6 +94,9 @@ fn deletion_message(draft: &Draft<'_>) -> String {
     let Some(run) = draft.state.run() else { return "Rollout deleted before any run started".to_owned() };
     if draft.state.rolling_back_run().is_some() {
         return format!("Rollout deleted while run {} is rolling back. The rollback finishes first.", run.number);
+    }
+    if !verified_members(&draft.state, draft.inputs).is_empty() {
+        return "Rollout deleted before the analysis of a policy has finished. The updated clusters pass it or roll back first.".to_owned();
     }
     let assigned = draft.state.members.keys().filter(|name| draft.state.phase_of(name).is_assigned()).count();
     format!(

@@ -72,7 +72,14 @@ fn reported_problem(draft: &Draft<'_>, run: &Run, name: &str) -> MemberProblem {
     member_problem(name, current_report(run, name, phase, draft.inputs).map(|(_, report)| report))
 }
 
-fn fail_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, problem: &MemberProblem, failure_text: &str) {
+/// Rolls back one member and counts its failure. `failure_text` follows the name of the member.
+pub(super) fn fail_member(
+    draft: &mut Draft<'_>,
+    kind: CampaignKind,
+    run: &Run,
+    problem: &MemberProblem,
+    failure_text: &str,
+) {
     if !draft.reserve_member(&problem.name) {
         return;
     }
@@ -167,6 +174,10 @@ pub(super) fn stop_and_quarantine(draft: &mut Draft<'_>, phase: RunPhase) {
     run.phase = phase;
     run.retry = false;
     let revision = run.revision.clone();
+    quarantine(draft, revision);
+}
+
+pub(super) fn quarantine(draft: &mut Draft<'_>, revision: crds::Revision) {
     let quarantine = &mut draft.state.header.quarantine;
     quarantine.retain(|other| *other != revision);
     quarantine.push(revision);

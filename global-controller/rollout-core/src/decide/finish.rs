@@ -13,7 +13,7 @@
 //! This module does not read the reports of agents into member records. The `observe` phase does that.
 
 use super::draft::{Carryover, Draft};
-use super::{authors, history};
+use super::{authors, history, verify};
 use crate::analysis::ActiveGate;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Decision, EventKind};
@@ -32,6 +32,10 @@ pub(super) fn finish_decision(mut draft: Draft<'_>, state_before: &RolloutState)
     draft.state.header.strategy_has_approvals = draft.state.strategy_has_approvals(draft.inputs);
     let history_limit = draft.inputs.desired.rollout().map(|rollout| rollout.past_runs);
     draft.has_more |= history::update_history(&mut draft.state, state_before, history_limit);
+    verify::sync_verifying(&mut draft);
+    // A member cannot be measured without its payload.
+    let is_pruned = |revision| !draft.state.history.payloads.contains_key(revision);
+    draft.has_more |= draft.state.header.verifying && state_before.history.payloads.keys().any(is_pruned);
     if draft.has_more {
         // Another decision follows immediately, and until then the member records may be incomplete. A hold or alert
         // derived from them could be wrong, so raise only the alerts that follow from the run itself, and resolve none.
@@ -43,6 +47,7 @@ pub(super) fn finish_decision(mut draft: Draft<'_>, state_before: &RolloutState)
     let header = &draft.state.header;
     let timers = [
         missing_hold_end(header),
+        verify::next_timer(&draft.state, draft.inputs),
         draft.state.catch_up_deadline(),
         header.prerequisites.as_ref().map(|recorded| recorded.not_before),
         draft.state.run_in_window().and_then(|run| run.gating.window_ends_at),

@@ -14,16 +14,24 @@ use crate::model::decision::EventKind;
 use crate::progress::rollback::members_without_known_good;
 use crate::{Campaign, FailureCause, MemberPhase, Rollout, RolloutState, Run, RunFailure, RunPhase};
 
+/// The time for the last measurement of a policy's analysis to arrive. It covers two query timeouts.
+const VERDICT_SECONDS: u32 = 60;
+
 /// Opens the rollback window of the latest run, or adapts its length to the spec of the same revision.
 pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
     let Some(accepted_at) = draft.state.header.last_success.as_ref().map(|success| success.accepted_at) else { return };
-    let now = draft.inputs.now;
+    let (now, policies) = (draft.inputs.now, &draft.inputs.hub.policies);
     let revision = rollout.payload.as_ref().map(|payload| &payload.revision);
     let follows_spec = |run: &&mut Run| run.phase == RunPhase::Succeeded && Some(&run.revision) == revision;
     let Some(run) = draft.run_mut(CampaignKind::Latest).filter(follows_spec) else { return };
     // An expedited run can succeed before its first measurement.
-    let skipped_seconds =
-        if run.expedited_by.is_some() { run.pipeline.longest_pause() + run.pipeline.longest_warm_up() } else { 0 };
+    let required =
+        policies.analyses_for(run).map(|analysis| analysis.expected_seconds() + VERDICT_SECONDS).max().unwrap_or(0);
+    let skipped_seconds = if run.expedited_by.is_some() {
+        required.max(run.pipeline.longest_pause() + run.pipeline.longest_warm_up())
+    } else {
+        0
+    };
     let ends_at = accepted_at + i64::from(rollout.window_seconds.max(skipped_seconds)) * 1000;
     if let Some(open) = &mut run.gating.window_ends_at {
         *open = ends_at;

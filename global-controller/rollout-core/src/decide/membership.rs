@@ -35,6 +35,12 @@ pub(super) fn withdraw_leavers(draft: &mut Draft<'_>, selection: &MemberSelectio
         let is_skipped = draft.state.phase_of(&name) == MemberPhase::Skipped && selected.contains(name.as_str());
         if !is_skipped && !contested.contains(&name) && !must_keep_assignment(draft, &name) {
             withdraw_member(draft, &name, false);
+        } else if draft.state.phase_of(&name) == MemberPhase::Observing
+            && draft.state.members.get(&name).is_some_and(MemberRecord::is_unverified)
+            && draft.reserve_member(&name)
+        {
+            // If it is selected again, the member is outside the started waves.
+            draft.update_record(CampaignKind::Latest, &name, |record| record.phase = MemberPhase::Planned);
         }
     }
     true
@@ -54,7 +60,10 @@ fn must_keep_assignment(draft: &Draft<'_>, name: &str) -> bool {
     let agent_has_previous_state = draft.state.run().is_some_and(|run| run.payload.workload().is_none());
     let may_roll_back =
         is_updated && in_progress && (is_withdrawing || agent_has_previous_state || record.inherited.is_some());
-    record.phase.has_pending_rollback() || (is_updated && draft.state.rolling_back_run().is_some()) || may_roll_back
+    record.phase.has_pending_rollback()
+        || (is_updated && draft.state.rolling_back_run().is_some())
+        || may_roll_back
+        || record.is_unverified()
 }
 
 /// Forgets members whose `MemberCluster` was deleted, because there is no agent to notify.

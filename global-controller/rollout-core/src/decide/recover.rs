@@ -7,7 +7,7 @@
 use crds::{Fence, RolloutAssignment};
 
 use super::draft::Draft;
-use super::{observe, rollback};
+use super::{observe, rollback, verify};
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
 use crate::planning::catch_up::catch_up_after_failure;
@@ -45,6 +45,7 @@ pub(super) fn hold_missing_rollout(draft: &mut Draft<'_>) -> bool {
         draft.state.header.missing_since = None;
         return false;
     }
+    verify::check_members(draft);
     // A rollback in progress finishes, as it does when a rollout is deleted.
     if draft.state.rolling_back_run().is_some() {
         observe::update_members(draft, CampaignKind::Latest);
@@ -141,6 +142,10 @@ fn adopt_upload(draft: &mut Draft<'_>, name: &str, assignment: &RolloutAssignmen
     let run = draft.state.run().filter(|run| run.number == record.run && !run.pipeline.stages.is_empty());
     if let Some(run) = run.filter(|_| record.phase.is_assigned() || record.phase.is_rollback_assigned()) {
         record.stage = Some(run.stage_at(draft.inputs.stage_of(run, name, None)).name.clone());
+    }
+    // The results of the analysis were lost with the store.
+    if let Some(run) = run.filter(|run| record.phase.is_assigned() && run.is_progressing()) {
+        record.verification = draft.inputs.new_verification(run, name, None);
     }
     let previous_record = draft.state.members.get(name).cloned();
     draft.set_record(name, record);

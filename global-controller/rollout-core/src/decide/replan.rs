@@ -146,6 +146,11 @@ fn with_pending_leavers(draft: &mut Draft<'_>, desired: &[String]) -> Vec<String
         |name: &String| !matches!(draft.state.phase_of(name), MemberPhase::Planned | MemberPhase::Withdrawing);
     let is_leaving = |name: &&String| !remaining.contains(name.as_str()) && has_assignment(name);
     let leavers: Vec<String> = draft.state.started_members().iter().filter(is_leaving).cloned().collect();
-    let pending = leavers.into_iter().filter(|name| !draft.reserve_member(name));
+    let pending = leavers.into_iter().filter(|name| {
+        // Deselecting a member does not end the analysis of a policy (rule 76).
+        let is_unverified = draft.state.members.get(name).is_some_and(crate::MemberRecord::is_unverified);
+        (is_unverified && draft.state.phase_of(name).is_assigned() && draft.inputs.has_agent(name))
+            || !draft.reserve_member(name)
+    });
     desired.iter().cloned().chain(pending).collect()
 }

@@ -55,6 +55,9 @@ fn start_rollback(draft: &mut Draft<'_>, message: &str) {
     (run.phase, run.finished_at, run.retry) = (RunPhase::RollingBack, None, false);
     // A run that failed with `rollback.scope: Member` stays a failure.
     run.failure.reverted = !is_quarantined;
+    if !is_quarantined {
+        run.failure.cause = crate::FailureCause::default();
+    }
     draft.state.catch_up = None;
     draft.emit_event(EventKind::Normal, "RevertStarted", message);
 }

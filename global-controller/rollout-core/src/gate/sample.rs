@@ -79,7 +79,7 @@ impl std::fmt::Display for SampleKey {
 pub struct GateId {
     /// The run number.
     pub run: i64,
-    /// The 0-based step index. Always 0 for background analysis.
+    /// The 0-based step index. Always 0 for background analysis. For the analysis of a policy, its version.
     pub step: usize,
     /// The time at which the gate started or last restarted.
     pub started_at: Millis,

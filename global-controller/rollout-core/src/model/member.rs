@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, OnConflict, Stability};
+use crate::{Millis, OnConflict, Stability, Verification};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -90,6 +90,9 @@ pub struct MemberRecord {
     /// restarts in full afterward (rule 18).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_pod_deletion: bool,
+    /// The member's last update that a policy requires to be measured, until it is rolled back (rule 76).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<Box<Verification>>,
 }
 
 /// The settings of an assignment other than its payload. They follow the spec while the assignment is active.
@@ -190,9 +193,10 @@ impl MemberRecord {
         Self { run, ..Self::default() }
     }
 
-    /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it.
+    /// Returns whether the member was assigned `Apply` in some run and never reported healthy in it, or has yet to pass
+    /// the analysis of a policy.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.updated != UpdateStatus::No && matches!(self.phase, MemberPhase::Applying { .. })
+        self.updated != UpdateStatus::No && (matches!(self.phase, MemberPhase::Applying { .. }) || self.is_unverified())
     }
 
     /// Returns the member's record for run `number`, if it has one.
@@ -205,6 +209,7 @@ impl MemberRecord {
         (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
         self.replaced_previous = false;
         self.containers.clear();
+        self.verification.take_if(|verification| verification.phase != crate::VerificationPhase::Passed);
     }
 
     /// Makes the record refer to run `number`. `settled_run` is the last run that succeeded or was rolled back.

@@ -93,6 +93,13 @@ impl Run {
         record: Option<&MemberRecord>,
         inputs: &Inputs,
     ) -> Option<String> {
+        let required = inputs.required_analyses(self, member, record).into_iter().filter(|_| self.evaluates_members());
+        for metric in required.flat_map(|(_, analysis)| &analysis.gate.metrics) {
+            let scope = QueryScope { rollout: "", member: Some(member), window_seconds: 1, gate: None };
+            if let Err(unresolved) = self.render_metric(metric, scope, inputs) {
+                return Some(format!("metric {} cannot be measured: {}", metric.name, unresolved.describe(member)));
+            }
+        }
         let index = inputs.stage_of(self, member, record);
         let gate = match self.phase {
             // Nothing delays the return of a changed member to the accepted revision.

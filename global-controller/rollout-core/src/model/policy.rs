@@ -20,6 +20,9 @@ pub struct Policy {
     pub namespaces: BTreeSet<String>,
     /// The strategies, one of which a run must follow. Empty allows any.
     pub allowed_strategies: Vec<String>,
+    /// The analysis that each updated member must pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub analysis: Option<Arc<crate::RequiredAnalysis>>,
     /// Whether an expedited run may skip anything.
     pub allow_expedite: bool,
     /// The periods in which no update starts, in ascending order and without overlaps. The driver computes them from the

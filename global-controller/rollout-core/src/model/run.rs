@@ -189,13 +189,23 @@ pub struct GateProgress {
     /// The time at which the rollback window ends, while it is open (rule 58).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window_ends_at: Option<Millis>,
+    /// The policies whose analysis a member has passed in this run.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub passed_policies: BTreeSet<String>,
+    /// Why a member that was catching up failed the analysis of a policy. The catch-up holds until a user retries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_failure: Option<String>,
+    /// The stages of an expedited run that skip nothing, because a policy of one of their members does not allow it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unexpedited_stages: BTreeSet<String>,
 }
 
 /// The cause of a run's failure or abort. Empty for other runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RunFailure {
-    /// Whether the run rolls back only because the spec was reverted. Its revision is then not quarantined.
+    /// Whether the run rolls back only because the spec was reverted, or because an earlier run failed the analysis of
+    /// a policy. Its revision is then not quarantined.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reverted: bool,
     /// Whether the run had succeeded before it was rolled back (rule 57).
@@ -427,9 +437,14 @@ impl Run {
         AssignmentPolicy { on_conflict: self.strategy.on_conflict, ..AssignmentPolicy::default() }
     }
 
+    /// Returns whether the run is expedited in the stage with this index (rules 59 and 76).
+    pub(crate) fn skips_pauses_in(&self, stage: usize) -> bool {
+        self.expedited_by.is_some() && !self.gating.unexpedited_stages.contains(&self.stage_at(stage).name)
+    }
+
     /// Returns the length of the current step's pause in seconds, or of the soak after the explicit steps.
     pub(crate) fn pause_seconds(&self) -> u32 {
-        if self.restoring || self.expedited_by.is_some() {
+        if self.restoring || self.skips_pauses_in(self.stage_index) {
             return 0;
         }
         self.strategy.steps.get(self.step).map_or(self.strategy.soak_seconds, |step| step.pause_seconds)
@@ -503,6 +518,9 @@ impl Run {
 
     /// Returns the cause of the run's failure or abort as a lowercase fragment. Empty for other runs.
     pub(crate) fn describe_failure(&self) -> String {
+        if self.failure.reverted && self.failure.cause == FailureCause::Gate {
+            return format!("an earlier run failed {}", self.failure.message);
+        }
         if self.failure.reverted {
             return "the spec was reverted to the accepted revision".to_owned();
         }
@@ -526,7 +544,10 @@ impl Run {
 
     /// Returns whether the run succeeded and lets late or deferred members catch up.
     pub(crate) fn allows_catch_up(&self) -> bool {
-        self.phase == RunPhase::Succeeded && !self.exceeds_budget() && self.has_complete_payload()
+        self.phase == RunPhase::Succeeded
+            && self.gating.policy_failure.is_none()
+            && !self.exceeds_budget()
+            && self.has_complete_payload()
     }
 
     /// Returns whether the run's payload is complete. For an adopted run, the images may be unknown or known only for

@@ -91,6 +91,9 @@ pub struct Header {
     pub decisions: u64,
     /// The time of the latest decision. Later decisions never use an earlier time.
     pub decided_at: Millis,
+    /// Whether the analysis of a policy applies to any member now (rule 76).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub verifying: bool,
     /// Whether the rollout's deletion has been observed.
     pub deleting: bool,
     /// Whether everything that the deletion requires is committed. The driver removes the finalizer whenever this is
@@ -280,7 +283,7 @@ impl RolloutState {
     pub fn watches_alerts(&self) -> bool {
         let has_alert_gate = |run: &Run| run.pipeline.analyses().any(|(_, analysis)| analysis.alerts.is_some());
         let progressing = self.run().filter(|run| run.is_progressing() && !self.header.deleting);
-        progressing.into_iter().chain(self.run_in_window()).any(has_alert_gate)
+        self.header.verifying || progressing.into_iter().chain(self.run_in_window()).any(has_alert_gate)
     }
 
     /// Returns whether the rollout has, or may have, changed a member from its previous state.

@@ -127,7 +127,8 @@ impl Policies {
     /// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
     #[must_use]
     pub fn relevant_to(&self, state: &RolloutState, desired: &DesiredState) -> Self {
-        if self.0.iter().all(|policy| policy.namespaces.is_empty()) {
+        // A member can be measured for a run that is no longer current.
+        if self.0.iter().all(|policy| policy.namespaces.is_empty()) || state.header.verifying {
             return self.clone();
         }
         let runs =

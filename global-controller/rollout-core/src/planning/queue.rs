@@ -44,8 +44,10 @@ impl RolloutState {
         let run = self
             .run()
             .filter(|run| run.revision != *revision && !run.is_finished() && !run.is_rolled_back() && !run.restoring)?;
+        let allows_expedite = |name: &String| inputs.policies_for(run, name).all(|policy| policy.allow_expedite);
         let is_expedited = self.header.expedited.as_ref().is_some_and(|(expedited, _)| expedited == revision)
-            && dependency_wait(self, rollout, inputs).is_none();
+            && dependency_wait(self, rollout, inputs).is_none()
+            && self.planned_members().iter().all(allows_expedite);
         // A run from a store backup may be outdated, and one that was adopted without its spec or templates cannot continue.
         let is_usable = inputs.recovery.as_ref().is_none_or(|recovery| recovery.epoch == self.header.epoch)
             && !run.pipeline.stages.is_empty()

@@ -72,15 +72,12 @@ impl PlanPreflight {
 
 impl StagePreflight {
     fn requests(&self) -> Vec<MeasurementRequest> {
-        let Some(preflight) = Preflight::of(&self.run, &self.inputs) else { return Vec::new() };
-        let from_hub = self
-            .run
-            .gating
-            .gate
-            .as_ref()
-            .is_some_and(|gate| gate.metrics.iter().all(|metric| metric.source.name.is_some()));
-        let members = self.members.iter().take(self.queried).filter(|name| from_hub || self.inputs.is_reachable(name));
-        members.filter_map(|name| preflight.request(name)).collect()
+        let Some(preflight) = Preflight::of(&self.run, self.run.stage_index, &crate::Map::new(), &self.inputs) else {
+            return Vec::new();
+        };
+        let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(name));
+        let requests = self.members.iter().take(self.queried).filter_map(|name| preflight.request(name));
+        requests.filter(|request| request.queries.iter().all(can_run)).collect()
     }
 
     fn report(&self, samples: &Samples, plan: &mut PlanResponse) {

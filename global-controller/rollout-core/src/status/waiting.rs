@@ -367,6 +367,15 @@ pub enum WaitingOn {
         /// The members and the evidence.
         text: String,
     },
+    /// Updated members have yet to pass the analysis of a policy, or one has failed it while catching up.
+    PolicyAnalysis {
+        /// The worst verdict, or `None` unless the rollout is on hold for it.
+        verdict: Option<Verdict>,
+        /// The evidence, which names the policy.
+        text: String,
+        /// The time at which `minDuration` ends on all members that are being measured.
+        until: Option<Millis>,
+    },
     /// A Job has ended without evidence, and does not run again until a user retries.
     CheckInconclusive {
         /// A description of the result.
@@ -474,6 +483,9 @@ impl WaitingOn {
             Self::Preflight { finding: Finding::PlaceholderUnresolved, .. } => "PlaceholderUnresolved",
             Self::ControlGroupDegraded { .. } => "ControlGroupDegraded",
             Self::GateUnconfigured => "GateUnconfigured",
+            Self::PolicyAnalysis { verdict: None, .. } => "PolicyAnalysis",
+            Self::PolicyAnalysis { verdict: Some(Verdict::Fail), .. } => "PolicyAnalysisFailed",
+            Self::PolicyAnalysis { .. } => "PolicyAnalysisInconclusive",
             Self::Decision => "Decision",
         }
     }
@@ -488,7 +500,9 @@ impl WaitingOn {
     pub fn until(&self) -> Option<Millis> {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
-            Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
+            Self::PolicyAnalysis { until, .. }
+            | Self::MemberHealth { until, .. }
+            | Self::MemberDisrupted { until, .. } => *until,
             Self::Policy { opening, .. } => opening.time(),
             _ => None,
         }
@@ -532,6 +546,7 @@ impl WaitingOn {
             Self::Dependency(wait) => wait.is_hold(),
             Self::Policy { block, .. } => block.is_hold(),
             Self::Gate { is_hold, .. } => *is_hold,
+            Self::PolicyAnalysis { verdict, .. } => verdict.is_some(),
             Self::Preflight { finding, .. } => *finding != Finding::Pending,
             Self::Withdrawal { .. }
             | Self::NoPayload

@@ -62,6 +62,7 @@ mod reachability;
 mod recreation;
 mod replay;
 mod reports;
+mod required_analysis;
 mod required_strategy;
 mod restored_hub;
 mod revert;

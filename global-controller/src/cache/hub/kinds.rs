@@ -242,7 +242,8 @@ impl CachedKind for AnalysisTemplate {
     }
 
     fn put(cache: &mut HubCache, object: Self) -> Vec<Notification> {
-        let notifications = cache.templates.notify_users(&object.name);
+        let notifications =
+            [cache.templates.notify_users(&object.name), cache.policies.notify_template_users(&object.name)].concat();
         cache.templates.current.insert(object.name.clone(), Arc::new(object));
         notifications
     }
@@ -250,7 +251,7 @@ impl CachedKind for AnalysisTemplate {
     fn remove(cache: &mut HubCache, deleted: &ObjectMeta) -> Vec<Notification> {
         let (name, _) = name_and_uid(deleted);
         cache.templates.current.remove(&name);
-        cache.templates.notify_users(&name)
+        [cache.templates.notify_users(&name), cache.policies.notify_template_users(&name)].concat()
     }
 
     fn contact_times(cache: &mut HubCache) -> &mut ContactTimes {

@@ -195,13 +195,7 @@ impl HubRollout {
 
     /// Returns a copy whose templates are resolved. This parses their queries, so it must not run on the async runtime.
     pub fn resolved(&self, ResolutionInputs { rollout, gates, current, pinned }: &ResolutionInputs) -> Self {
-        let check_syntax = |field: &str, analysis: &Analysis| {
-            let mut problems = analysis_problems(field, analysis);
-            if gates.is_promql(analysis) {
-                problems.extend(promql::validate_queries(field, analysis));
-            }
-            problems
-        };
+        let check_syntax = |field: &str, analysis: &Analysis| syntax_problems(field, analysis, gates);
         let desired = desired(&self.metadata, || resolve_references(rollout, current, pinned, &check_syntax));
         self.with_content(desired, self.spec.content.clone())
     }
@@ -410,6 +404,15 @@ fn invalid_promql(desired: &DesiredState) -> Vec<Option<DesiredState>> {
             .then(|| DesiredState::Invalid { problems: problems.into(), generation: desired.generation() })
     });
     states.collect()
+}
+
+/// Returns the errors in the addresses, conditions and queries of the analysis at `field`.
+pub(crate) fn syntax_problems(field: &str, analysis: &Analysis, gates: &GateSettings) -> Vec<Problem> {
+    let mut problems = analysis_problems(field, analysis);
+    if gates.is_promql(analysis) {
+        problems.extend(promql::validate_queries(field, analysis));
+    }
+    problems
 }
 
 fn address_problem(field: &str, analysis: &Analysis) -> Option<Problem> {

@@ -1,17 +1,20 @@
 //! The `Expedite` action takes a revision past the queue, pauses and soaks (rule 59).
 
+use std::collections::BTreeSet;
+
 use super::{ActionProgress, ActionResult, Rejection, check_not_deleted, check_revision, check_rollout, format_reason};
+use crate::common::format;
 use crate::decide::draft::Draft;
 use crate::decide::gate;
 use crate::model::decision::EventKind;
-use crate::{ActionInfo, RunPhase};
+use crate::{ActionInfo, RunPhase, select_members};
 
 pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft)?;
     check_rollout(draft, action)?;
     check_can_expedite(draft, action)?;
     let (revision, user) = (&action.spec.revision, format!("{}{}", action.spec.user, format_reason(action)));
-    let effect = "It skips the queue, pauses, soaks and analysis Jobs. Health checks, failure budgets, approvals and dependencies still apply.";
+    let effect = describe_effect(draft);
     draft.emit_event(
         EventKind::Warning,
         "Expedited",
@@ -19,15 +22,56 @@ pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     );
     if let Some(run) = draft.active_run_mut().filter(|run| run.revision == *revision) {
         run.expedited_by = Some(user);
-        if matches!(run.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_)) {
-            run.phase = RunPhase::Updating;
-        }
+        sync_expedite(draft);
     } else {
         draft.state.header.expedited = Some((revision.clone(), user));
         // The current run must not advance any further.
         draft.has_more = true;
     }
     Ok(ActionProgress::Applied(format!("Revision {} is expedited. {effect}", revision.short())))
+}
+
+/// Determines the stages that an expedited run may not shorten, and ends the current pause if it may (rule 76).
+pub(in crate::decide) fn sync_expedite(draft: &mut Draft<'_>) {
+    let Draft { state, inputs, dirty_members, .. } = &*draft;
+    // Neither the plan nor a policy changes in an incremental decision.
+    let Some(run) = draft.active_run().filter(|run| run.expedited_by.is_some() && dirty_members.is_none()) else {
+        return;
+    };
+    let protected = state.planned_members().iter().filter(|name| !inputs.is_expedited(run, name));
+    let stages = protected.map(|name| state.stage_of(name, inputs).to_owned()).collect();
+    let Some(run) = draft.active_run_mut() else { return };
+    run.gating.unexpedited_stages = stages;
+    if run.skips_pauses_in(run.stage_index) && matches!(run.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_)) {
+        run.phase = RunPhase::Updating;
+    }
+}
+
+fn describe_effect(draft: &Draft<'_>) -> String {
+    let (inputs, mut policies, mut members) = (draft.inputs, BTreeSet::new(), Vec::new());
+    if let Some(rollout) = inputs.desired.rollout()
+        && let Some(payload) = &rollout.payload
+    {
+        let run = crate::Run {
+            pruned_namespaces: draft.state.pruned_namespaces(&payload.content, inputs),
+            ..crate::Run::new(0, payload.clone(), 0)
+        };
+        for name in select_members(rollout, &inputs.members).members {
+            for policy in inputs.policies_for(&run, &name).filter(|policy| !policy.allow_expedite) {
+                policies.insert(policy.name.clone());
+                members.push(name.clone());
+            }
+        }
+    }
+    members.dedup();
+    if members.is_empty() {
+        return "It skips the queue, pauses, soaks and analysis Jobs. Health checks, failure budgets, approvals and dependencies still apply.".to_owned();
+    }
+    format!(
+        "It skips nothing in the stages of {}, and not the queue, because allowExpedite is not set in policy {}. Any other stages skip their pauses, soaks and analysis Jobs.",
+        format::named_clusters(&members),
+        format::list(&Vec::from_iter(policies))
+    )
 }
 
 fn check_can_expedite(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {

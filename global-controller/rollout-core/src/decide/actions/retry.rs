@@ -17,7 +17,7 @@ use super::{
 use crate::analysis::window::window_failure;
 use crate::common::format;
 use crate::decide::draft::Draft;
-use crate::decide::{build_assignment, gate};
+use crate::decide::{build_assignment, gate, verify};
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
 use crate::progress::tally::MemberCategory;
@@ -32,6 +32,10 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
         return Err(Rejection("Nothing to roll out. Set spec.workload, spec.manifests or spec.artifact.".to_owned()));
     };
     let run = target_run(draft, action)?.clone();
+    if let Some(effect) = retry_policy_jobs(draft, action, payload) {
+        emit_retried(draft, action, &run, &effect);
+        return Ok(ActionProgress::Applied(effect));
+    }
     if targets_catch_up(draft, &run, action, payload) {
         return retry_catch_up(draft, action);
     }
@@ -78,6 +82,15 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     }
     emit_retried(draft, action, &run, &effect);
     Ok(ActionProgress::Applied(effect))
+}
+
+/// Restarts the analysis of policies where a Job has ended without evidence. Returns the effect, if there is any.
+fn retry_policy_jobs(draft: &mut Draft<'_>, action: &ActionInfo, payload: &Payload) -> Option<String> {
+    let header = &draft.state.header;
+    let is_current =
+        [Some(&payload.revision), header.accepted_revision.as_ref()].contains(&Some(&action.spec.revision));
+    let names = (is_current && header.hold.is_none()).then(|| verify::restart_inconclusive(draft))?;
+    (!names.is_empty()).then(|| format!("The required analysis restarts on {}.", format::named_clusters(&names)))
 }
 
 fn emit_retried(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run, effect: &str) {
@@ -289,7 +302,7 @@ fn requeue_failed_members(draft: &mut Draft<'_>, kind: CampaignKind) {
     }
     campaign.count_failures(failed.into_iter(), inputs);
     campaign.count_stages(records, inputs);
-    campaign.run.retry = false;
+    (campaign.run.retry, campaign.run.gating.policy_failure) = (false, None);
     // The members may have moved to other stages since they failed.
     draft.has_more |= campaign.run.stages.len() > 1;
 }

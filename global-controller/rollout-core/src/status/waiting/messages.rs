@@ -228,7 +228,8 @@ impl WaitingOn {
             Self::CheckInconclusive { text } => format!(
                 "Gate inconclusive: {text}. To restart the pause and its Jobs, run: kubectl clusterrollout retry {rollout} --reason REASON"
             ),
-            Self::Preflight { finding, text } => format_preflight(*finding, text),
+            Self::PolicyAnalysis { verdict, text, .. } => format_policy_analysis(*verdict, text, rollout),
+Self::Preflight { finding, text } => format_preflight(*finding, text),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback. The pause restarts when the control group recovers. Look for an incident that affects both groups."
             ),
@@ -470,6 +471,18 @@ fn format_address_not_allowed(address: &Address, allowed: &[String]) -> String {
     format!(
         "Prometheus address \"{address}\" (analysis.prometheus.address) is not allowed: the controller configuration {policy}. {fix}"
     )
+}
+
+fn format_policy_analysis(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {
+    match verdict {
+        None => format!("Waiting for the analysis of {text}"),
+        Some(Verdict::Fail) => format!(
+            "Catch-up on hold after a cluster failed {text}. That cluster rolls back. To try again, run: kubectl clusterrollout retry {rollout} --reason REASON"
+        ),
+        Some(_) => format!(
+            "No verdict from the analysis of {text}. Measurements continue. Check the workload's traffic and the metric source. To repeat a Job, run: kubectl clusterrollout retry {rollout} --reason REASON"
+        ),
+    }
 }
 
 fn format_gate(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {

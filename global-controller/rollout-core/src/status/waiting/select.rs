@@ -10,6 +10,7 @@ use crds::{GateMode, RollbackMode, Verdict};
 
 use super::policy::policy_reason;
 use super::{PayloadDescription, WaitingOn};
+use crate::analysis::required::pending_result;
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::window::{manual_rollback_reason, window_failure};
 use crate::analysis::{Finding, GateEvaluation, Preflight, missing_source, missing_source_in_run};
@@ -38,6 +39,7 @@ pub fn waiting_on(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
 /// Returns the reason the rollout in `view` is waiting, or `None` if it is done.
 pub(crate) fn select_reason(view: &RolloutView<'_>) -> Option<WaitingOn> {
     let reason = reason_from_progress(view);
+    let reason = policy_analysis_reason(view, reason.as_ref()).or(reason);
     let may_hide_mismatch = matches!(
         reason,
         None | Some(
@@ -45,6 +47,44 @@ pub(crate) fn select_reason(view: &RolloutView<'_>) -> Option<WaitingOn> {
         )
     );
     may_hide_mismatch.then(|| cluster_mismatch(view)).flatten().or(reason)
+}
+
+/// Returns the waiting reason for the analysis of a policy, if it says more than the `other` reason.
+fn policy_analysis_reason(view: &RolloutView<'_>, other: Option<&WaitingOn>) -> Option<WaitingOn> {
+    if other.is_some_and(|other| other.is_hold() || matches!(other, WaitingOn::Approval { .. })) {
+        return None;
+    }
+    // A newer revision that is on its way may be the fix.
+    let advancing = view.inputs.desired.rollout().filter(|rollout| other.is_some() && !rollout.paused);
+    let payload = advancing.and_then(|rollout| rollout.payload.as_ref());
+    let (result, until) =
+        pending_result(view.state, view.inputs, |one| payload.is_none_or(|payload| payload.revision == one.revision))?;
+    let verdict = result
+        .verdict
+        .filter(|_| result.failure().is_none() && (result.needs_retry || result.is_hold(view.inputs.now)));
+    let is_only_wait = matches!(
+        other,
+        None | Some(
+            WaitingOn::Decision
+                | WaitingOn::Deferred { .. }
+                | WaitingOn::Withdrawal { .. }
+                | WaitingOn::Gate { verdict: Some(Verdict::Pass), .. }
+        )
+    );
+    (verdict.is_some() || is_only_wait).then(|| WaitingOn::PolicyAnalysis {
+        verdict,
+        text: result.text,
+        until: until.filter(|_| verdict.is_none()),
+    })
+}
+
+/// Returns the waiting reason for a catch-up in which a member has failed the analysis of a policy.
+fn policy_failure(run: &Run) -> Option<WaitingOn> {
+    Some(WaitingOn::PolicyAnalysis {
+        verdict: Some(Verdict::Fail),
+        text: run.gating.policy_failure.clone()?,
+        until: None,
+    })
 }
 
 /// Returns the waiting reason for members that count as unreachable because their agents reach the wrong cluster.
@@ -93,7 +133,9 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
     };
     match run.phase {
         RunPhase::Succeeded => {
-            return degraded_after_success(state, inputs).or_else(|| catch_up_reason(view, rollout, run));
+            return degraded_after_success(state, inputs)
+                .or_else(|| policy_failure(run))
+                .or_else(|| catch_up_reason(view, rollout, run));
         }
         RunPhase::Finishing => return Some(finishing_reason(view, run)),
         _ if run.is_finished() => return None,
@@ -114,7 +156,7 @@ fn reason_from_progress(view: &RolloutView<'_>) -> Option<WaitingOn> {
     }
     let waiting_reason = blocking_member_problem(view, CampaignKind::Latest, run)
         .or_else(|| rollback_blocked(view, run))
-        .or_else(|| preflight_reason(view, run))
+        .or_else(|| preflight_reason(view, CampaignKind::Latest, run))
         .or_else(|| normal_progress(view, run));
     Some(waiting_reason.unwrap_or(WaitingOn::Decision))
 }
@@ -199,7 +241,8 @@ fn catch_up_reason(view: &RolloutView<'_>, rollout: &Rollout, run: &Run) -> Opti
     }
     // Unreachable members and members that became unhealthy later do not hold the catch-up, even if they need manual
     // pod deletion.
-    let waiting_reason = blocking_update_problem(view, CampaignKind::Latest, run);
+    let waiting_reason = blocking_update_problem(view, CampaignKind::Latest, run)
+        .or_else(|| preflight_reason(view, CampaignKind::Latest, run));
     Some(waiting_reason.or_else(|| members_in_progress(view, run, true)).unwrap_or(WaitingOn::Decision))
 }
 
@@ -229,7 +272,7 @@ pub(crate) fn catch_up_hold(view: &RolloutView<'_>, waiting: Option<&WaitingOn>)
         let members = campaign.failed_members(records).into_iter().map(str::to_owned).collect();
         let (failures, allowed, pending) =
             (run.worst_stage().failures, run.worst_stage().failure_limit, campaign.unassigned_members(records).len());
-        return Some(WaitingOn::EarlierCatchUpHeld { failures, allowed, members, pending });
+        return policy_failure(run).or(Some(WaitingOn::EarlierCatchUpHeld { failures, allowed, members, pending }));
     }
     let problems_in = |category| view.problems(CampaignKind::CatchUp, category);
     if let Some(blocking_reason) = deadline_exceeded(problems_in(MemberCategory::Overdue), run)
@@ -245,6 +288,8 @@ pub(crate) fn catch_up_hold(view: &RolloutView<'_>, waiting: Option<&WaitingOn>)
         .or_else(|| variable_reason(view, CampaignKind::CatchUp, run))
         .or_else(|| unresolved_reason(view, CampaignKind::CatchUp, run))
         .or_else(|| policy_reason(view, CampaignKind::CatchUp, MemberCategory::PolicyHeld))
+        .or_else(|| preflight_reason(view, CampaignKind::CatchUp, run).filter(WaitingOn::is_hold))
+        .or_else(|| policy_analysis_reason(view, None).filter(WaitingOn::is_hold))
 }
 
 /// Returns the waiting reason for a failed run in which only the failed members roll back.
@@ -427,11 +472,15 @@ fn variable_reason(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> Opt
 }
 
 /// Returns the waiting reason for the preflight, if it keeps members from being updated now.
-fn preflight_reason(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
-    let preflight = Preflight::of(run, view.inputs).filter(|_| view.inputs.hub_fresh)?;
-    let tally = view.tally(CampaignKind::Latest)?;
+fn preflight_reason(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> Option<WaitingOn> {
+    Preflight::of_stages(run, &view.state.members, view.inputs)
+        .find_map(|preflight| preflight_finding(view, kind, &preflight))
+}
+
+fn preflight_finding(view: &RolloutView<'_>, kind: CampaignKind, preflight: &Preflight<'_>) -> Option<WaitingOn> {
+    let tally = view.tally(kind).filter(|_| view.inputs.hub_fresh)?;
     let has_failed = || GateEvaluation::of(view.state, view.inputs).is_some_and(|gate| gate.failure().is_some());
-    if !tally.can_update(run, run.stage_index) || has_failed() {
+    if !preflight.can_update(tally) || has_failed() {
         return None;
     }
     if let Some(problem) = preflight.find_unresolved_control(view.state) {
@@ -510,9 +559,7 @@ fn missing_evidence(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
 
 /// Returns the waiting reason for an active gate that has failed or whose timer has expired.
 fn gate_reason(gate: &GateEvaluation, now: Millis) -> WaitingOn {
-    let is_undecided = matches!(gate.verdict, Some(Verdict::Inconclusive | Verdict::NoData));
-    let failed = gate.failure().is_some();
-    let is_hold = failed || (is_undecided && now >= gate.grace_ends_at);
+    let is_hold = gate.failure().is_some() || gate.is_hold(now);
     WaitingOn::Gate { verdict: gate.verdict, text: gate.text.clone(), is_hold }
 }
 

@@ -1,0 +1,207 @@
+//! Applies the analysis of policies to the members that have a [`Verification`] (rule 76).
+//!
+//! Each member has one [`ActiveGate`] per policy, with its own timer. Nothing here reads the rollout's analysis or steps.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crds::{Intent, Verdict};
+
+use super::received_alerts::find_firing_alerts;
+use super::{ActiveGate, GateEvaluation, PolicyScope};
+use crate::progress::reports::proves_health;
+use crate::{
+    GateId, Inputs, MemberRecord, Millis, Payload, Policy, QueryEvidence, RolloutState, Run, RunPhase, Verification,
+    VerificationPhase,
+};
+
+/// How long a member may take to become healthy before it is measured anyway, and how much longer than expected a deleted
+/// rollout waits for a verdict. It equals the default progress deadline, which a tenant can raise.
+pub(crate) const GRACE_MILLIS: Millis = 600_000;
+
+/// A member that the analysis of policies applies to.
+pub(crate) struct VerifiedMember<'a> {
+    pub name: &'a String,
+    pub record: &'a MemberRecord,
+    pub verification: &'a Verification,
+    /// A run that has only the number and the payload of the update. `None` if the history has pruned the payload.
+    pub run: Option<Rc<Run>>,
+    /// The matching policies that have an analysis or cannot be read.
+    pub policies: Vec<&'a Policy>,
+}
+
+/// The health of a member's workload, regardless of `minReadySeconds`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Health {
+    /// There is no report on the current assignment.
+    Unknown,
+    Unhealthy,
+    /// The workload is healthy, and has zero replicas.
+    Idle,
+    Serving,
+}
+
+/// Returns the members that are measured or have yet to be. This reads all records if `header.verifying` is set.
+pub(crate) fn verified_members<'a>(state: &'a RolloutState, inputs: &'a Inputs) -> Vec<VerifiedMember<'a>> {
+    if !state.header.verifying || state.rolling_back_run().is_some() {
+        return Vec::new();
+    }
+    let mut runs = BTreeMap::new();
+    let records = state.members.iter().filter(|(name, record)| is_measured(state, record) && inputs.has_agent(name));
+    let members = records.filter_map(|(name, record)| {
+        let verification = record.verification.as_deref()?;
+        let run = runs.entry(verification.run).or_insert_with(|| run_of(state, verification)).clone();
+        let applies = |policy: &&Policy| {
+            (policy.analysis.is_some() || policy.problem.is_some())
+                && policy.selects(name, inputs.labels_of(name))
+                && run.as_ref().is_none_or(|run| policy.covers_run(run))
+        };
+        let policies = inputs.hub.policies.0.iter().map(AsRef::as_ref).filter(applies).collect();
+        Some(VerifiedMember { name, record, verification, run, policies })
+    });
+    members.collect()
+}
+
+fn run_of(state: &RolloutState, Verification { run, revision, .. }: &Verification) -> Option<Rc<Run>> {
+    let latest = state.run().filter(|latest| latest.revision == *revision).map(|latest| &latest.payload);
+    let content = latest.or_else(|| state.history.payloads.get(revision))?.clone();
+    let campaigns = state.latest.iter().chain(&state.catch_up);
+    let pruned_namespaces = campaigns.flat_map(|campaign| campaign.run.pruned_namespaces.clone()).collect();
+    Some(Rc::new(Run { pruned_namespaces, ..Run::new(*run, Payload { revision: revision.clone(), content }, 0) }))
+}
+
+/// Returns whether a member has yet to pass, or has passed and is in a pause of its stage or in the rollback window.
+pub(crate) fn is_measured(state: &RolloutState, record: &MemberRecord) -> bool {
+    let Some(verification) = &record.verification else { return false };
+    let is_in_pause = |run: &Run| {
+        matches!(run.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_))
+            && run.number == verification.run
+            && record.stage.as_ref() == Some(&run.stage().name)
+    };
+    // As in rule 58, a late failure does not uninstall manifests.
+    let has_previous = state.header.last_success.as_ref().is_some_and(|success| success.previous_revision.is_some());
+    let is_in_window = window_of(state, record).is_some_and(|run| has_previous || run.payload.manifests().is_none());
+    let is_assigned = record.in_run(verification.run).is_some_and(|record| record.phase.is_assigned());
+    record.is_unverified()
+        || (is_assigned && !state.header.deleting && (is_in_window || state.run().is_some_and(is_in_pause)))
+}
+
+/// Returns the run in its rollback window, if it updated the member before it succeeded.
+pub(crate) fn window_of<'a>(state: &'a RolloutState, record: &MemberRecord) -> Option<&'a Run> {
+    let number = record.verification.as_ref()?.run;
+    state.run_in_window().filter(|run| run.number == number && Some(record.assigned_at) <= run.finished_at)
+}
+
+impl VerifiedMember<'_> {
+    /// Returns the gates that are being measured, each with its policy.
+    pub fn gates(&self) -> impl Iterator<Item = (&Policy, ActiveGate<'_>)> {
+        let Verification { run, phase, since, .. } = *self.verification;
+        self.policies.iter().filter(move |_| phase != VerificationPhase::Assigned).filter_map(move |policy| {
+            let analysis = policy.analysis.as_deref()?;
+            let ends_at = since + i64::from(analysis.min_duration_seconds) * 1000;
+            let active = ActiveGate {
+                run: self.run.as_deref()?,
+                gate: &analysis.gate,
+                stage: 0,
+                id: GateId { run, step: analysis.version as usize, started_at: since },
+                ends_at: (phase == VerificationPhase::Measuring).then_some(ends_at),
+                background: false,
+                policy: Some(PolicyScope { member: self.name, assigned_at: self.assigned_at(), analysis }),
+            };
+            Some((*policy, active))
+        })
+    }
+
+    /// Returns the time from which alerts count. After a store loss, the time of the assignment is unknown.
+    fn assigned_at(&self) -> Millis {
+        if self.record.assigned_at == 0 { self.verification.since } else { self.record.assigned_at }
+    }
+
+    /// Returns whether the update has reached the member, and was not withheld or recalled (rule 77).
+    pub fn is_applied(&self) -> bool {
+        let Self { record, verification, .. } = self;
+        let is_recalled = record.run == verification.run && !record.phase.is_assigned();
+        verification.phase != VerificationPhase::Assigned
+            || (record.updated == crate::UpdateStatus::Yes && !is_recalled)
+    }
+
+    pub fn health(&self, inputs: &Inputs) -> Health {
+        let Some((assignment, report)) = inputs.report(self.name) else { return Health::Unknown };
+        let Some((workload, run)) = report.workload.as_ref().zip(self.run.as_ref()) else { return Health::Unknown };
+        match assignment.intent {
+            Intent::Apply if !proves_health(assignment, report) => Health::Unhealthy,
+            Intent::Apply if workload.desired == 0 || workload.scaled_to_zero => Health::Idle,
+            Intent::Apply => Health::Serving,
+            // A later run has observed the member, but has not updated it.
+            Intent::Observe if assignment.rollout.run > run.number && workload.is_serving(&run.payload) => {
+                Health::Serving
+            }
+            _ => Health::Unknown,
+        }
+    }
+
+    /// Returns the time at which a deleted rollout stops waiting for a verdict.
+    pub fn deletion_deadline(&self) -> Millis {
+        let expected = self.policies.iter().filter_map(|policy| Some(policy.analysis.as_ref()?.expected_seconds()));
+        self.verification.since + i64::from(expected.max().unwrap_or(0)) * 1000 + GRACE_MILLIS
+    }
+
+    /// Returns an evaluation that no measurement has produced. `text` follows the name of the member.
+    pub fn without_evidence(&self, verdict: Option<Verdict>, text: &str) -> GateEvaluation {
+        let policy = self.policies.iter().min_by_key(|policy| policy.problem.is_none());
+        let text = format!("policy {}: cluster {} {text}", policy.map_or("", |policy| &policy.name), self.name);
+        GateEvaluation { verdict, ..GateEvaluation::failed(text, [].into(), QueryEvidence::default()) }
+    }
+
+    /// Returns the worst result among the member's policies. Its text names the policy.
+    pub fn evaluate(&self, state: &RolloutState, inputs: &Inputs) -> GateEvaluation {
+        let with_name = |policy: &Policy, result: GateEvaluation| GateEvaluation {
+            text: format!("policy {}: {}", policy.name, result.text),
+            ..result
+        };
+        let assigned = BTreeMap::from([(self.name.as_str(), self.assigned_at())]);
+        let alerts = self.policies.iter().filter(|_| self.is_applied()).filter_map(|policy| {
+            let mut rules = policy.analysis.as_ref()?.gate.alerts.iter();
+            let (text, members) =
+                rules.find_map(|rule| find_firing_alerts(rule, &assigned, self.assigned_at(), state, inputs))?;
+            Some(with_name(policy, GateEvaluation::failed(text, members, QueryEvidence::default())))
+        });
+        let gates =
+            self.gates().map(|(policy, gate)| with_name(policy, GateEvaluation::evaluate_active(gate, state, inputs)));
+        let worst = alerts.chain(gates).max_by_key(|result| severity(result, inputs.now));
+        let is_unreadable = self.policies.iter().any(|policy| policy.problem.is_some());
+        let (verdict, text) = match (worst, self.health(inputs)) {
+            (Some(failed), _) if failed.failure().is_some() => return failed,
+            _ if is_unreadable => (Some(Verdict::Inconclusive), "cannot pass while the policy is unreadable"),
+            _ if !inputs.is_reachable(self.name) => (None, "is unreachable"),
+            (_, Health::Idle) => (Some(Verdict::NoData), "has zero replicas, so it provides no evidence"),
+            (Some(worst), health) if health == Health::Serving || !worst.passes() => return worst,
+            _ => (None, "is not healthy yet"),
+        };
+        self.without_evidence(verdict, text)
+    }
+}
+
+/// Ranks a result: a pass, one in progress, a hold, a hold that needs a retry, and a failure.
+pub(crate) fn severity(result: &GateEvaluation, now: Millis) -> (bool, bool, bool, bool) {
+    (result.failure().is_some(), result.needs_retry, result.is_hold(now), !result.passes())
+}
+
+/// Returns the worst result of the wanted members that have yet to pass, and the last end of their `minDuration`.
+pub(crate) fn pending_result(
+    state: &RolloutState,
+    inputs: &Inputs,
+    is_wanted: impl Fn(&Verification) -> bool,
+) -> Option<(GateEvaluation, Option<Millis>)> {
+    let mut members = verified_members(state, inputs);
+    members.retain(|member| {
+        let is_awaited = state.header.deleting || inputs.is_reachable(member.name);
+        member.record.is_unverified() && !member.policies.is_empty() && is_awaited && is_wanted(member.verification)
+    });
+    let ends_at = members.iter().flat_map(VerifiedMember::gates).filter_map(|(_, gate)| gate.ends_at).max();
+    // The others may yet provide the evidence for a member without pods.
+    let results =
+        members.iter().rev().map(|member| (member.health(inputs) != Health::Idle, member.evaluate(state, inputs)));
+    let (_, worst) = results.max_by_key(|(has_pods, result)| (*has_pods, severity(result, inputs.now)))?;
+    Some((worst, ends_at.filter(|at| *at > inputs.now)))
+}
