@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+6255cce3
+    rollout.example.com/release: 0.1.0+506c95cc
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1110,7 +1110,8 @@ spec:
                       rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
                 type: object
               rolloutStrategy:
-                description: How the change progresses across the clusters.
+                description: How the change progresses across the clusters. Exactly one of rolloutStrategy and strategyRef is required.
+                nullable: true
                 properties:
                   canary:
                     description: The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
@@ -2063,6 +2064,22 @@ spec:
                 - message: exactly one of canary and stages is required
                   reason: FieldValueInvalid
                   rule: has(self.canary) != has(self.stages)
+              strategyRef:
+                description: |-
+                  The RolloutStrategy to follow instead of an inline rolloutStrategy. A run pins the strategy when it starts.
+                  Setting, changing or removing the reference during a run starts the revision again from the first stage, and
+                  pending approvals stay pending.
+                nullable: true
+                properties:
+                  name:
+                    description: The metadata.name of the RolloutStrategy.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
               substitute:
                 additionalProperties:
                   maxLength: 4096
@@ -2252,8 +2269,6 @@ spec:
                   message: set cannot be added to or removed from an apps/v1 workload; delete the rollout and create a new one
                   reason: FieldValueInvalid
                   rule: (has(self.apiVersion) && self.apiVersion != 'apps/v1') || has(self.set) == has(oldSelf.set)
-            required:
-            - rolloutStrategy
             type: object
             x-kubernetes-validations:
             - fieldPath: .targetClusters
@@ -2292,6 +2307,10 @@ spec:
               message: artifact cannot be removed once set; delete the rollout instead
               reason: FieldValueRequired
               rule: '!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
+            - fieldPath: .rolloutStrategy
+              message: exactly one of rolloutStrategy and strategyRef is required
+              reason: FieldValueInvalid
+              rule: has(self.rolloutStrategy) != has(self.strategyRef)
           status:
             default:
               observedGeneration: -1
@@ -2718,6 +2737,44 @@ spec:
                 description: The current step and the total number of steps for display, such as "2/3".
                 maxLength: 16
                 type: string
+              strategy:
+                description: The RolloutStrategy that the run has pinned. Unset for an inline strategy.
+                nullable: true
+                properties:
+                  generation:
+                    description: The metadata.generation of the pinned version.
+                    format: int64
+                    type: integer
+                  name:
+                    description: The name of the strategy.
+                    maxLength: 63
+                    type: string
+                  onNewRevision:
+                    description: The onNewRevision of the pinned version.
+                    enum:
+                    - Supersede
+                    - Queue
+                    type: string
+                  outdated:
+                    description: Whether the strategy has been edited or deleted since it was pinned.
+                    type: boolean
+                  selectionHash:
+                    description: |-
+                      The hash of the targetClusters and clusterSelector for which the run satisfies a policy that requires the
+                      strategy. The controller reads it after a store loss.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                required:
+                - generation
+                - name
+                - onNewRevision
+                type: object
+              strategyHasApprovals:
+                description: |-
+                  Whether the strategy in strategyRef has approvals. Changing the reference or the clusters, and deleting the
+                  rollout, then require the approve verb.
+                type: boolean
               waitingOn:
                 description: The reason that the rollout is waiting. Unset when the rollout has finished.
                 nullable: true

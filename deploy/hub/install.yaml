@@ -146,6 +146,32 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: rollout-freeze
+rules:
+- apiGroups:
+  - rollout.example.com
+  resources:
+  - rolloutpolicies
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - delete
+- apiGroups:
+  - rollout.example.com
+  resources:
+  - memberclusters
+  verbs:
+  - list
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller
 rules:
 - apiGroups:
@@ -198,6 +224,7 @@ rules:
   resources:
   - rolloutanalysistemplates
   - rolloutpolicies
+  - rolloutstrategies
   verbs:
   - get
   - list
@@ -210,6 +237,7 @@ rules:
   - rolloutactions.rollout.example.com
   - rolloutanalysistemplates.rollout.example.com
   - rolloutpolicies.rollout.example.com
+  - rolloutstrategies.rollout.example.com
   resources:
   - customresourcedefinitions
   verbs:
@@ -1229,7 +1257,7 @@ spec:
   matchConditions:
   - expression: '!(has(request.userInfo.groups) && ''system:serviceaccounts:kube-system'' in request.userInfo.groups)'
     name: requested-by-user
-  - expression: 'has(oldObject.spec.rolloutStrategy.stages) ? oldObject.spec.rolloutStrategy.stages.exists(stage, has(stage.approvalBefore) || (has(stage.steps) && stage.steps.exists(step, has(step.approval)))) : oldObject.spec.rolloutStrategy.canary.steps.exists(step, has(step.approval))'
+  - expression: 'has(oldObject.spec.strategyRef) ? has(oldObject.status) && has(oldObject.status.strategyHasApprovals) && oldObject.status.strategyHasApprovals : has(oldObject.spec.rolloutStrategy.stages) ? oldObject.spec.rolloutStrategy.stages.exists(stage, has(stage.approvalBefore) || (has(stage.steps) && stage.steps.exists(step, has(step.approval)))) : oldObject.spec.rolloutStrategy.canary.steps.exists(step, has(step.approval))'
     name: has-approval
   matchConstraints:
     resourceRules:
@@ -1338,7 +1366,9 @@ spec:
     name: scopes
   - expression: variables.oldScopes.all(scope, scope == 'namespaces/*' || scope in variables.newScopes)
     name: scopesPreserved
-  - expression: 'request.operation == ''DELETE'' ? ''delete'' : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? ''switch between canary and stages in'' : variables.newNames != variables.oldNames ? ''add, remove, rename or reorder the stages of'' : !variables.stepsPreserved ? ''remove an approval of'' : variables.newMembers != variables.oldMembers ? ''change the clusters of a stage of'' : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? ''make a stage optional in'' : !variables.targetsUnchanged ? ''change the target clusters of'' : !variables.orderUnchanged ? ''change the cluster order of'' : !variables.noOwnerAdded ? ''add an owner to'' : !variables.scopesPreserved ? ''remove a namespace or kind from'' : '''''
+  - expression: 'has(object.spec.strategyRef) != has(oldObject.spec.strategyRef) ? ''switch between rolloutStrategy and strategyRef in'' : has(object.spec.strategyRef) ? (object.spec.strategyRef.name != oldObject.spec.strategyRef.name ? ''change the strategy of'' : '''') : has(object.spec.rolloutStrategy.stages) != has(oldObject.spec.rolloutStrategy.stages) ? ''switch between canary and stages in'' : variables.newNames != variables.oldNames ? ''add, remove, rename or reorder the stages of'' : !variables.stepsPreserved ? ''remove an approval of'' : variables.newMembers != variables.oldMembers ? ''change the clusters of a stage of'' : variables.stageIndexes.exists(i, variables.newOptional[i] && !variables.oldOptional[i]) ? ''make a stage optional in'' : !variables.orderUnchanged ? ''change the cluster order of'' : '''''
+    name: strategyChange
+  - expression: 'request.operation == ''DELETE'' ? ''delete'' : variables.strategyChange != '''' ? variables.strategyChange : !variables.targetsUnchanged ? ''change the target clusters of'' : !variables.noOwnerAdded ? ''add an owner to'' : !variables.scopesPreserved ? ''remove a namespace or kind from'' : '''''
     name: change
   - expression: variables.change == ''
     name: approvalsPreserved
@@ -1410,6 +1440,54 @@ spec:
   - expression: object.spec == oldObject.spec
     message: the controller's ServiceAccount may only change metadata and status, not the spec
     reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-freeze
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - rollout.example.com
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      resources:
+      - rolloutpolicies
+      scope: '*'
+  validations:
+  - expression: variables.newIsFreeze || variables.oldIsFreeze || variables.mayEdit
+    message: creating or deleting a policy that is not a freeze also requires the verb patch or update on rolloutpolicies
+    reason: Forbidden
+  - expression: '!variables.newIsFreeze || (!has(object.spec.allowedStrategies) && !has(object.spec.analysis) && has(object.spec.windows) && size(object.spec.windows) == 1 && object.spec.windows.all(window, window.kind == ''Deny'' && !has(window.schedule) && has(window.description) && window.description.trim() != ''''))'
+    message: a freeze must have exactly one window, of kind Deny and with the reason as its description, and no schedule, allowedStrategies or analysis
+    reason: Invalid
+  - expression: '!variables.newIsFreeze || variables.newAuthor == request.userInfo.username || (variables.newAuthor == '''' && variables.mayEdit) || (variables.oldIsFreeze && variables.newAuthor == variables.oldAuthor && object.spec == oldObject.spec)'
+    messageExpression: '''to create or change a freeze, set the annotation rollout.example.com/author to your own username, "'' + request.userInfo.username + ''"'''
+    reason: Forbidden
+  - expression: '!variables.newIsFreeze || variables.mayEdit || (object.metadata.name.startsWith(''freeze-'') && !has(object.metadata.finalizers))'
+    message: the name of a freeze must start with freeze-, and a freeze may not have finalizers
+    reason: Forbidden
+  variables:
+  - expression: object != null && object.metadata.?labels[?'rollout.example.com/freeze'].orValue('') == 'true'
+    name: newIsFreeze
+  - expression: object.metadata.?annotations[?'rollout.example.com/author'].orValue('')
+    name: newAuthor
+  - expression: oldObject != null && oldObject.metadata.?labels[?'rollout.example.com/freeze'].orValue('') == 'true'
+    name: oldIsFreeze
+  - expression: oldObject.metadata.?annotations[?'rollout.example.com/author'].orValue('')
+    name: oldAuthor
+  - expression: authorizer.requestResource.check('patch').allowed() || authorizer.requestResource.check('update').allowed()
+    name: mayEdit
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -1591,6 +1669,19 @@ metadata:
   name: global-controller-account
 spec:
   policyName: global-controller-account
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-freeze
+spec:
+  policyName: global-controller-freeze
   validationActions:
   - Deny
 ---
