@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+625c5d45
+    rollout.example.com/release: 0.1.0+ed4b0984
   name: rolloutpolicies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -82,7 +82,7 @@ spec:
                   minDuration:
                     description: |-
                       The minimum time for which each updated cluster is measured, as seconds or a string such as 90s or 15m. Defaults
-                      to 5m.
+                      to 5m, and must be at least 1s.
                     maximum: 2592000.0
                     minimum: 0.0
                     nullable: true
