@@ -40,6 +40,7 @@ pub struct RolloutState {
 }
 
 /// The part of a rollout's state that outlives its runs.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Header {
