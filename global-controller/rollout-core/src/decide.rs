@@ -331,6 +331,7 @@ fn handle_failures_only(draft: &mut Draft<'_>) {
 fn run_full_decision(draft: &mut Draft<'_>, rollout: &Rollout) -> Option<MemberSelection> {
     let selection = select_members(rollout, &draft.inputs.members);
     let claimed = sync_spec::sync_latest_run(draft, rollout, &selection);
+    let retained = replan::retained_leavers(draft, &selection.members);
     inherit::inherit_previous_states(draft, CampaignKind::Latest);
     advance_latest(draft, rollout, &selection);
     advance_catch_up(draft, rollout, &claimed.members);
@@ -339,8 +340,12 @@ fn run_full_decision(draft: &mut Draft<'_>, rollout: &Rollout) -> Option<MemberS
     claims::release_unneeded_claims(draft, rollout, &selection);
     // The member selection can be reused only if no membership or claim work remains. Otherwise the next decision must
     // scan all members again.
-    let is_complete = !has_leavers && !draft.has_more && !claims::holds_claim_on_dropped_object(draft, rollout);
+    let is_complete = !has_leavers
+        && retained.is_empty()
+        && !draft.has_more
+        && !claims::holds_claim_on_dropped_object(draft, rollout);
     write_assignments(draft, rollout);
+    draft.has_more |= retained.iter().any(|name| !replan::must_stay_in_plan(draft, name));
     is_complete.then_some(selection)
 }
 

@@ -35,12 +35,6 @@ pub(super) fn withdraw_leavers(draft: &mut Draft<'_>, selection: &MemberSelectio
         let is_skipped = draft.state.phase_of(&name) == MemberPhase::Skipped && selected.contains(name.as_str());
         if !is_skipped && !contested.contains(&name) && !must_keep_assignment(draft, &name) {
             withdraw_member(draft, &name, false);
-        } else if draft.state.phase_of(&name) == MemberPhase::Observing
-            && draft.state.members.get(&name).is_some_and(MemberRecord::is_unverified)
-            && draft.reserve_member(&name)
-        {
-            // If it is selected again, the member is outside the started waves.
-            draft.update_record(CampaignKind::Latest, &name, |record| record.phase = MemberPhase::Planned);
         }
     }
     true

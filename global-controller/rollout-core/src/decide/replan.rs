@@ -14,7 +14,8 @@ pub(super) fn sync_membership(draft: &mut Draft<'_>, rollout: &Rollout, desired:
     let started_before = if run.restoring { draft.state.started_members().len() } else { run.stage().started };
     let may_join = |name: &str| run.accepts_members(inputs.stage_of(&run, name, None));
     let skip::SelectedMembers { members, skipped } = skip::apply_skips(draft, rollout, desired, may_join);
-    let members = with_pending_leavers(draft, &members);
+    let mut members = with_pending_leavers(draft, &members);
+    reset_returning_members(draft, &mut members);
     replan(draft, &members, may_join);
     let state = &draft.state;
     let in_step = |name: &&String| run.restoring || state.stage_of(name, inputs) == run.stage().name;
@@ -146,11 +147,37 @@ fn with_pending_leavers(draft: &mut Draft<'_>, desired: &[String]) -> Vec<String
         |name: &String| !matches!(draft.state.phase_of(name), MemberPhase::Planned | MemberPhase::Withdrawing);
     let is_leaving = |name: &&String| !remaining.contains(name.as_str()) && has_assignment(name);
     let leavers: Vec<String> = draft.state.started_members().iter().filter(is_leaving).cloned().collect();
-    let pending = leavers.into_iter().filter(|name| {
-        // Deselecting a member does not end the analysis of a policy (rule 76).
-        let is_unverified = draft.state.members.get(name).is_some_and(crate::MemberRecord::is_unverified);
-        (is_unverified && draft.state.phase_of(name).is_assigned() && draft.inputs.has_agent(name))
-            || !draft.reserve_member(name)
-    });
+    let pending = leavers.into_iter().filter(|name| must_stay_in_plan(draft, name) || !draft.reserve_member(name));
     desired.iter().cloned().chain(pending).collect()
+}
+
+/// Returns whether a member stays in the plan if it is deselected, until the analysis of a policy has ended (rule 76).
+pub(super) fn must_stay_in_plan(draft: &Draft<'_>, name: &str) -> bool {
+    let is_unverified = draft.state.members.get(name).is_some_and(crate::MemberRecord::is_unverified);
+    is_unverified && draft.state.phase_of(name).is_assigned() && draft.inputs.has_agent(name)
+}
+
+/// Makes members that left, kept their assignment and are selected again wait for a wave. Those that do not fit in this
+/// decision are removed from `members`.
+fn reset_returning_members(draft: &mut Draft<'_>, members: &mut Vec<String>) {
+    let planned: BTreeSet<&String> = draft.state.planned_members().iter().collect();
+    let has_assignment = |phase: MemberPhase| phase.is_assigned() || phase == MemberPhase::Observing;
+    let returning = members.iter().filter(|name| !planned.contains(name) && has_assignment(draft.state.phase_of(name)));
+    for name in returning.cloned().collect::<Vec<_>>() {
+        if draft.reserve_member(&name) {
+            draft.update_record(CampaignKind::Latest, &name, |record| record.phase = MemberPhase::Planned);
+        } else {
+            members.retain(|member| *member != name);
+        }
+    }
+}
+
+/// Returns the members that are in the plan only because of [`must_stay_in_plan`].
+pub(super) fn retained_leavers(draft: &Draft<'_>, selected: &[String]) -> Vec<String> {
+    if !draft.state.header.verifying {
+        return Vec::new();
+    }
+    let selected: BTreeSet<&String> = selected.iter().collect();
+    let leavers = draft.state.started_members().iter().filter(|name| !selected.contains(name));
+    leavers.filter(|name| must_stay_in_plan(draft, name)).cloned().collect()
 }

@@ -100,7 +100,7 @@ fn pass(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: &GateEvaluat
         run.gating.pass_evidence.clone_from(&result.text);
         run.gating.passed_policies.extend(member.policies.iter().map(|policy| policy.name.clone()));
     }
-    // A deselected member may now leave the plan.
+    // The step may now end, and a member that has left may be withdrawn.
     (draft.has_more, draft.needs_replan) = (true, true);
     true
 }
