@@ -50,7 +50,6 @@ fn rule_75_inline_or_other_strategy_waits_until_the_reference_is_set() {
         sim.set_stages(&[("dev", ""), ("prod", "")]);
         sim.apply_strategy("fast", &stages(&[("dev", "soak: 0"), ("prod", "soak: 0")]));
         sim.reference(name);
-        assert!(sim.resolved_plan().warnings.iter().any(|warning| warning.contains(DENIED)));
         sim.assert_ends(DENIED, "v2 v1");
         assert!(["production", "standard"].iter().all(|name| sim.message().contains(name)), "{}", sim.message());
         sim.reference(Some("standard"));
@@ -59,6 +58,13 @@ fn rule_75_inline_or_other_strategy_waits_until_the_reference_is_set() {
         sim.apply_action(Approve, "v2");
         sim.assert_ends("done", "v2 v2");
     }
+}
+
+#[test]
+fn rule_75_plan_reports_a_strategy_that_is_not_allowed() {
+    let mut sim = with_approval();
+    sim.reference(None);
+    assert!(sim.resolved_plan().warnings.iter().any(|warning| warning.contains(DENIED)));
 }
 
 #[test]
