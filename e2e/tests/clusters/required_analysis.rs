@@ -32,12 +32,13 @@ fn rule_76_policy_measures_and_rolls_back_an_evasive_rollout() {
         let example = std::fs::read_to_string(repository().join("examples/required-analysis.yaml")).unwrap();
         let example = example.replace("30s", "5s").replace("10m", "5s");
         let (template, policy) = example.split_once("---\n").unwrap();
-        apply(playground, policy).await;
-        wait_for_plan(playground, "RolloutAnalysisTemplate not found").await;
+        apply(playground, &example).await;
+        wait_for_plan(playground, METRIC).await;
+        playground.kubectl().ok(&["delete", "roat", "slo"]).await.unwrap();
+        wait_for_plan(playground, "checks only health").await;
         apply(playground, &evasive(V2)).await;
         wait_for_reason(playground, NAME, "PolicyUnreadable").await;
         apply(playground, template).await;
-        wait_for_plan(playground, METRIC).await;
         let status = wait_for_run(playground, NAME, 1, Phase::Succeeded).await;
         assert_contains_all(&status.gate.unwrap().message, &[METRIC, "passed", "minimum 99%"]);
 
