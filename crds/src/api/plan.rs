@@ -28,6 +28,10 @@ pub struct PlanRequest {
     /// Strategies that would be applied together with the rollout, in the same way as `templates`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub strategies: Vec<RolloutStrategy>,
+    /// Policies that would be applied together with the rollout, at most 64. Each one replaces the policy of the same name
+    /// on the hub, or is added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<crate::RolloutPolicy>,
     /// The length of the period to back-test the gates against, in seconds: 60 to 2592000 (30 days). If unset, no
     /// back-test runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,6 +58,9 @@ pub struct PlanResponse {
     /// The values of `spec.substitute`, for up to 100 groups of members. `delivers` is resolved only for these members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub variables: Vec<PlannedVariables>,
+    /// The policies that match on at least one member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<crate::MatchedPolicy>,
     /// The reason that the rollout would not start. Unset if it would start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_on: Option<WaitingOnStatus>,
@@ -126,6 +133,10 @@ pub struct PlannedStep {
     pub members: usize,
     /// The members that this step updates, in order.
     pub adds: Vec<String>,
+    /// The earliest time at which the step can update a member, if updates and approvals take no time. Unset if no policy
+    /// has windows, or if no opening is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earliest_start: Option<Time>,
     /// The maximum number of members that may be updating at once.
     pub max_concurrency: usize,
     /// The maximum number of members that may have failed by the end of the step.

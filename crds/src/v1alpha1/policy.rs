@@ -62,6 +62,17 @@ pub struct RolloutPolicySpec {
     pub windows: Vec<DeploymentWindow>,
 }
 
+/// A RolloutPolicy that matches a rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MatchedPolicy {
+    /// The name of the RolloutPolicy.
+    #[schemars(length(max = 253))]
+    pub name: String,
+    /// A human-readable summary of what the policy requires.
+    #[schemars(length(max = 512))]
+    pub requirements: String,
+}
+
 /// The analysis that a policy requires.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

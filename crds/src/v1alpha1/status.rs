@@ -83,6 +83,10 @@ pub struct ClusterScopeRolloutStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 136), extend("x-kubernetes-list-type" = "atomic"))]
     pub analysis_templates: Vec<PinnedTemplate>,
+    /// The RolloutPolicy objects that match the run on at least one cluster, by name. At most 32 are listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub policies: Vec<crate::MatchedPolicy>,
     /// The successful run that kubectl clusterrollout rollback would roll back. Unset once the next run has changed a
     /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -102,6 +102,8 @@ fn every_example_is_tested_and_indexed() {
     tested.insert("helm.yaml");
     // `required_analysis.rs` runs this one.
     tested.insert("required-analysis.yaml");
+    // `windows.rs` runs these.
+    tested.extend(["policy.yaml", "deployment-windows.yaml", "hands-off.yaml"]);
     // `job_analysis.rs` runs this one.
     tested.insert("job-analysis.yaml");
     // `strategies.rs` runs this one.

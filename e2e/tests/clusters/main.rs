@@ -79,3 +79,4 @@ mod unreachable;
 mod untrusted_clients;
 mod variables;
 mod web_analysis;
+mod windows;

@@ -1,6 +1,7 @@
 //! Previews a rollout against the current fleet without changing anything.
 
 pub(crate) mod backtest;
+mod policies;
 mod preflight;
 pub(crate) mod transitions;
 mod variables;
@@ -61,8 +62,10 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         return plan;
     }
     plan.notes.extend(rollout.hooks.plan_notes());
-    let waves = plan_waves(rollout, payload, &members, inputs);
+    let waves = plan_waves(rollout, payload, &members, state.pruned_namespaces(&payload.content, inputs), inputs);
+    let mut offsets = Vec::new();
     for wave in &waves {
+        offsets.push(plan.min_duration_seconds);
         let step = wave.planned_step(inputs);
         let gate = wave.run.gating.gate.iter().filter(|_| wave.run.pause_seconds() > 0 && !step.adds.is_empty());
         let warm_up = gate.flat_map(|gate| &gate.metrics).map(|metric| metric.first_measurement_seconds(0));
@@ -73,6 +76,8 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     }
     if let Some(run) = waves.first().map(|wave| &wave.run) {
         describe_stages(run, &members, inputs, &mut plan);
+        policies::add_policies(run, &members, inputs, &mut plan);
+        policies::estimate_starts(run, &offsets, inputs, &mut plan);
     }
     if let Some(run) = state.run_ahead_of_queue(&with_rollout(inputs, rollout)) {
         plan.notes.push(format!("the revision is queued until run {} ends (onNewRevision: Queue)", run.number));
@@ -106,7 +111,7 @@ pub fn gate_backtests(
 ) -> Vec<(usize, GateBacktest)> {
     let members = select_members(rollout, &inputs.members).members;
     let Some(payload) = rollout.payload.as_ref().filter(|_| !members.is_empty()) else { return Vec::new() };
-    let waves = plan_waves(rollout, payload, &members, inputs);
+    let waves = plan_waves(rollout, payload, &members, BTreeSet::new(), inputs);
     let for_wave = |wave: &Wave| {
         let backtest = wave.backtest(max_members, inputs)?;
         Some((wave.run.step_number(), backtest.limit_measurements(max_measurements)))
@@ -125,8 +130,9 @@ struct Wave {
     end: usize,
 }
 
-fn plan_waves(rollout: &Rollout, payload: &Payload, members: &[String], inputs: &Inputs) -> Vec<Wave> {
+fn plan_waves(rollout: &Rollout, payload: &Payload, members: &[String], pruned: BTreeSet<String>, inputs: &Inputs) -> Vec<Wave> {
     let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
+    campaign.run.pruned_namespaces = pruned;
     let (records, mut waves) = (Map::new(), Vec::new());
     campaign.count_stages(&records, inputs);
     campaign.protect_stages(&records, inputs);
@@ -317,6 +323,7 @@ impl Wave {
             weight: current_weight(run).percent(),
             members: *end,
             adds: members.get(*start..*end).unwrap_or_default().to_vec(),
+            earliest_start: None,
             max_concurrency: run.stage().concurrency_limit,
             max_failures: run.stage().failure_limit,
             max_unreachable: run.limits.unreachable,

@@ -5,6 +5,7 @@ pub(crate) mod changes;
 mod clusters;
 mod conditions;
 pub(crate) mod notifications;
+pub(crate) mod policies;
 pub(crate) mod view;
 pub(crate) mod waiting;
 
@@ -130,6 +131,11 @@ impl StatusView<'_> {
             strategy: run.and_then(|run| self.pinned_strategy(run)),
             strategy_has_approvals: self.state().strategy_has_approvals(self.inputs()),
             analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),
+            policies: run
+                .into_iter()
+                .flat_map(|run| policies::matched_policies(run, self.state().planned_members(), self.inputs()))
+                .take(policies::MAX_POLICIES_IN_STATUS)
+                .collect(),
             rollback: self.rollback_status(),
             step: format::status_count(step),
             approval: run.and_then(|run| run.strategy.steps.get(run.step)?.approval),

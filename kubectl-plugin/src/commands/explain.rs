@@ -48,6 +48,9 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
     for note in format_notes(status, |time| format_relative(time, now)) {
         write_line("Note:", &note);
     }
+    for policy in &status.policies {
+        write_line("Policy:", &format!("{}: {}", policy.name, crate::output::sanitize_line(&policy.requirements)));
+    }
     for stage in &status.stages {
         write_line("Stage:", &format_stage(stage));
     }

@@ -26,7 +26,7 @@ const MAX_NAMES: usize = 5;
 const MAX_VALUE_CHARS: usize = 80;
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
-    let AppliedObjects { rollouts, members, templates, strategies, mut errors } = match &arguments.name {
+    let AppliedObjects { rollouts, members, templates, strategies, policies, mut errors } = match &arguments.name {
         Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
         None => files::dry_run_files(connection, &arguments.files).await?,
     };
@@ -45,6 +45,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             members: members.clone(),
             templates: templates.clone(),
             strategies: strategies.clone(),
+policies: policies.clone(),
             back_test_seconds,
             diff: arguments.diff,
         };
@@ -97,6 +98,9 @@ fn format_plan(plan: &PlanResponse) -> String {
     }
     for warning in &plan.warnings {
         let _ = writeln!(text, "Warning: {warning}");
+    }
+    for policy in &plan.policies {
+        let _ = writeln!(text, "Policy {}: {}", policy.name, output::sanitize_line(&policy.requirements));
     }
     if !plan.steps.is_empty() {
         text.push('\n');
@@ -152,7 +156,7 @@ fn format_diff(crds::PlannedDiff { members, objects, note }: &crds::PlannedDiff)
 
 fn format_steps(plan: &PlanResponse) -> String {
     let header =
-        ["STAGE", "STEP", "WEIGHT", "CLUSTERS", "CONCURRENCY", "MAX-FAILURES", "PAUSE", "APPROVAL", "SERIES", "ADDS"];
+        ["STAGE", "STEP", "WEIGHT", "CLUSTERS", "CONCURRENCY", "MAX-FAILURES", "PAUSE", "APPROVAL", "SERIES", "EARLIEST-START", "ADDS"];
     let mut lines = vec![header.map(str::to_owned)];
     for step in &plan.steps {
         let (pause, soak) = (format_duration(step.pause_seconds.into()), format_duration(step.soak_seconds.into()));
@@ -173,10 +177,11 @@ fn format_steps(plan: &PlanResponse) -> String {
             wait,
             if step.approval.is_some() { "required" } else { "-" }.to_owned(),
             step.gate.as_ref().map_or("-".to_owned(), |gate| gate.series.to_string()),
+step.earliest_start.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
             if step.number == 0 { "<none> (approvalBefore)".to_owned() } else { format_names(&step.adds) },
         ]);
     }
-    align_columns(&lines, &["STAGE"])
+    align_columns(&lines, &["STAGE", "EARLIEST-START"])
 }
 
 fn format_variants(plan: &PlanResponse) -> String {

@@ -22,6 +22,7 @@ groups:
     expr: |
       max by (rollout) (clusterrollout_phase{phase=~"Progressing|RollingBack"}) == 1
       unless on (rollout) sum by (rollout) (changes(clusterrollout_members[30m])) > 0
+      unless on (rollout) clusterrollout_waiting{reason=~"WindowClosed|Frozen"}
     for: 30m
     labels: {severity: warning}
     annotations:

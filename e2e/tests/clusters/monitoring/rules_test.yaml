@@ -18,12 +18,14 @@ tests:
     eval_time: 3h
     exp_samples: [{labels: 'clusterrollout:members_in_time:ratio', value: 1}]
 
-- name: a rollout without progress is stuck, but a slow one is not
+- name: a rollout without progress is stuck, unless it is slow or waits for a window
   interval: 1m
   input_series:
   - {series: 'clusterrollout_controller_leading', values: '1x180'}
   - {series: 'clusterrollout_phase{rollout="slow", phase="Progressing"}', values: '1x180'}
   - {series: 'clusterrollout_members{rollout="slow", state="healthy"}', values: '0+1x180'}
+  - {series: 'clusterrollout_phase{rollout="weekend", phase="Progressing"}', values: '1x180'}
+  - {series: 'clusterrollout_waiting{rollout="weekend", reason="WindowClosed"}', values: '1x180'}
   - {series: 'clusterrollout_phase{rollout="stuck", phase="RollingBack"}', values: '1x180'}
   - {series: 'clusterrollout_members{rollout="stuck", state="rolling_back"}', values: '3x180'}
   promql_expr_test:

@@ -25,6 +25,8 @@ pub struct Policy {
     pub analysis: Option<Arc<crate::RequiredAnalysis>>,
     /// Whether an expedited run may skip anything.
     pub allow_expedite: bool,
+    /// A summary of the windows, for users.
+    pub windows: String,
     /// The periods in which no update starts, in ascending order and without overlaps. The driver computes them from the
     /// windows, because the core has no calendar.
     pub closed: Vec<ClosedPeriod>,

@@ -54,6 +54,7 @@ mod partial;
 mod pausing;
 mod payload;
 mod plan;
+mod policies;
 mod preflight;
 mod preview;
 mod previous;

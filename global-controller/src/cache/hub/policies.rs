@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::raw_object::parse_object;
-use super::windows::{Calendar, DAY};
+use super::windows::{Calendar, DAY, describe_windows};
 use crate::cache::bus::Notification;
 use crate::common::clock;
 
@@ -57,6 +57,7 @@ impl HubPolicy {
         let policy = Policy {
             name: object.name_any(),
             frozen_by: is_freeze.then(|| crds::truncate_middle(author, MAX_AUTHOR_CHARS)),
+            windows: describe_windows(&object.spec.windows),
             selector: object.spec.cluster_selector,
             namespaces: object.spec.namespaces.into_iter().collect(),
             allowed_strategies: object.spec.allowed_strategies,
@@ -186,3 +187,7 @@ impl PolicyIndex {
         vec![Notification::Policies]
     }
 }
+
+#[cfg(test)]
+#[path = "policies_test.rs"]
+mod tests;

@@ -9,6 +9,7 @@ use std::ops::Range;
 use crds::{DeploymentWindow, MAX_DURATION_SECONDS, WindowKind, millis_from_time, time_from_millis};
 use croner::parser::{CronParser, Seconds};
 use croner::{CronPattern, Weekday};
+use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use rollout_core::{ClosedPeriod, Millis, Problem, ProblemScope};
@@ -22,6 +23,8 @@ const HORIZON: Millis = 400 * DAY;
 const MAX_PERIODS: usize = 128;
 /// Number of separate intervals after which the search in one window stops. A daily window stays below it.
 const MAX_INTERVALS: usize = 512;
+/// Maximum length of the summary of a policy's windows, which is part of the status of each matching rollout.
+const MAX_SUMMARY_CHARS: usize = 320;
 /// The number of days in which every combination of date and weekday occurs.
 const CALENDAR_CYCLE_DAYS: i64 = 28 * 366;
 
@@ -101,6 +104,23 @@ impl Calendar {
         let denied = of_kind(WindowKind::Deny).find(|(_, ranges)| is_active(ranges));
         denied.map(|(window, _)| window.description.as_str()).or((!is_allowed).then_some(""))
     }
+}
+
+/// Summarizes windows, such as: allows updates at "0 9 * * 1-4" Europe/Berlin for 7h.
+pub(super) fn describe_windows(windows: &[DeploymentWindow]) -> String {
+    let describe = |window: &DeploymentWindow| {
+        let zone = window.time_zone.as_deref().unwrap_or("UTC");
+        let parts = [
+            Some(if window.kind == WindowKind::Allow { "allows updates" } else { "denies updates" }.to_owned()),
+            window.schedule.as_ref().map(|schedule| format!("at \"{schedule}\" {zone}")),
+            window.duration.map(|duration| format!("for {:#}", SignedDuration::from_secs(duration.0))),
+            window.start.as_ref().map(|start| format!("from {}", start.0)),
+            window.end.as_ref().map(|end| format!("until {}", end.0)),
+            (!window.description.is_empty()).then(|| format!("({})", window.description)),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    };
+    crds::truncate_middle(&windows.iter().map(describe).collect::<Vec<_>>().join("; "), MAX_SUMMARY_CHARS)
 }
 
 fn parse_times(window: &DeploymentWindow) -> Result<Times, Problem> {
@@ -193,7 +213,8 @@ impl Schedule {
             let local = midnight + start;
             match self.offset_at(local) {
                 AmbiguousOffset::Unambiguous { offset } => instants.extend([to_instant(local, offset)]),
-                AmbiguousOffset::Gap { .. } if self.starts.contains(&(start + HOUR)) => {}
+                // Another start has the instant that this one would have had.
+                AmbiguousOffset::Gap { before, after } if self.starts.contains(&(start + to_instant(local, before) - to_instant(local, after))) => {}
                 AmbiguousOffset::Gap { after, .. } => {
                     let change = self.zone.following(time_from_millis(to_instant(local, after)).0).next();
                     instants.extend(change.map(|change| change.timestamp().as_millisecond()));

@@ -138,13 +138,14 @@ function payloadLines(data) {
   return lines;
 }
 
-function releaseLines({ queuedRevision, expeditedBy, rollback, strategy, analysisTemplates }) {
+function releaseLines({ queuedRevision, expeditedBy, rollback, strategy, analysisTemplates, policies = [] }) {
   const pinned = ({ name, generation, outdated }) => `${name} (generation ${generation}${outdated ? ", outdated" : ""})`;
   const lines = [
     queuedRevision && `Revision ${shortRevision(queuedRevision)} is queued`,
     expeditedBy && `Expedited by ${expeditedBy}`,
     strategy && `Strategy: ${pinned(strategy)}`,
     analysisTemplates && `Analysis templates: ${analysisTemplates.map(pinned).join(", ")}`,
+    ...policies.map(({ name, requirements }) => `Policy ${name}: ${withLocalTimes(requirements)}`),
     rollback?.windowEndsAt && `Rollback window of revision ${shortRevision(rollback.revision)} ends at ${withLocalTimes(rollback.windowEndsAt)}`,
   ];
   return lines.filter(Boolean).map((line) => element("p", "", line));

@@ -63,6 +63,8 @@ pub(super) struct RolloutView {
     pub strategy: Option<crds::PinnedStrategy>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub analysis_templates: Vec<crds::PinnedTemplate>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<crds::MatchedPolicy>,
     pub rollback: Option<RollbackStatus>,
     pub waiting_on: Option<WaitingOnStatus>,
     pub gate: Option<GateStatus>,
@@ -124,6 +126,7 @@ impl RolloutView {
             strategy: status.strategy,
             analysis_templates: status.analysis_templates,
             rollback: status.rollback,
+            policies: status.policies,
             waiting_on: status.waiting_on,
             gate: status.gate,
             started_at: status.started_at,

@@ -27,6 +27,7 @@ const PERMISSION_HINT: &str = "planning a file uses a server-side dry run, which
 #[derive(Debug, Default)]
 pub(crate) struct AppliedObjects {
     pub rollouts: Vec<ClusterScopeRollout>,
+    pub policies: Vec<crds::RolloutPolicy>,
     pub members: Vec<MemberCluster>,
     pub templates: Vec<RolloutAnalysisTemplate>,
     pub strategies: Vec<RolloutStrategy>,
@@ -51,6 +52,7 @@ pub(crate) async fn dry_run_files(connection: &Connection, files: &Files) -> Res
         let parse_error = || format!("failed to parse the dry-run result for {}", object.object());
         match object.object().kind.as_str() {
             "ClusterScopeRollout" => applied.rollouts.push(serde_json::from_value(result).with_context(parse_error)?),
+            "RolloutPolicy" => applied.policies.push(serde_json::from_value(result).with_context(parse_error)?),
             "MemberCluster" => applied.members.push(serde_json::from_value(result).with_context(parse_error)?),
             "RolloutStrategy" => applied.strategies.push(serde_json::from_value(result).with_context(parse_error)?),
             "RolloutAnalysisTemplate" => {

@@ -1,0 +1,62 @@
+//! Adds the matching policies to a plan, and estimates when their windows let each step start.
+
+use std::collections::BTreeMap;
+
+use crds::{PlanResponse, time_from_millis};
+
+use crate::common::format;
+use crate::status::policies::matched_policies;
+use crate::{Inputs, Map, Opening, Run, WaitingOn};
+
+/// Lists the matching policies, and reports the members that they block now.
+pub(super) fn add_policies(run: &Run, members: &[String], inputs: &Inputs, plan: &mut PlanResponse) {
+    plan.policies = matched_policies(run, members, inputs).collect();
+    let Some(waiting) = WaitingOn::for_policies(run, members, &Map::new(), inputs) else { return };
+    let status = waiting.status(&plan.name, inputs);
+    let is_held = |name: &String| inputs.policy_block(run, name, None).is_some_and(|block| block.is_hold());
+    let first_step = plan.steps.iter().find(|step| !step.adds.is_empty());
+    if !waiting.is_hold() {
+        plan.notes.push(format!("a run would wait now: {}: {}", status.reason, status.message));
+    } else if plan.waiting_on.is_none() && first_step.is_some_and(|step| step.adds.iter().all(is_held)) {
+        plan.waiting_on = Some(status);
+    } else {
+        plan.warnings.push(format!("a run would hold: {}: {}", status.reason, status.message));
+    }
+}
+
+/// Sets the earliest start of each step. `offsets` are the seconds from now at which the steps would start without windows.
+pub(super) fn estimate_starts(run: &Run, offsets: &[i64], inputs: &Inputs, plan: &mut PlanResponse) {
+    let has_windows = |name: &String| inputs.policies_for(run, name).any(|policy| !policy.closed.is_empty());
+    if !plan.steps.iter().flat_map(|step| &step.adds).any(has_windows) {
+        return;
+    }
+    let mut delay = 0;
+    for (step, offset) in plan.steps.iter_mut().zip(offsets) {
+        let reached_at = inputs.now + offset * 1000 + delay;
+        // Most members have the same policies.
+        let mut openings = BTreeMap::new();
+        for name in step.adds.iter().filter(|name| !inputs.is_cordoned(name)) {
+            let policies: Vec<_> = inputs.policies_for(run, name).collect();
+            let key: Vec<&String> = policies.iter().map(|policy| &policy.name).collect();
+            openings.entry(key).or_insert_with(|| (Opening::of(&policies, reached_at), name));
+        }
+        let first = openings.values().min().map_or(Some(reached_at), |(opening, _)| opening.time());
+        step.earliest_start = first.map(time_from_millis);
+        let Some((policies, (last, name))) = openings.iter().max_by_key(|(_, (opening, _))| *opening) else { continue };
+        let limit = match last {
+            Opening::At(time) => {
+                delay += time - reached_at;
+                continue;
+            }
+            Opening::NotBefore(time) => format!("before {}", format::time(*time)),
+            Opening::Never => "until a policy is changed".to_owned(),
+        };
+        plan.warnings.push(format!(
+            "step {}{} cannot end: no window opens on cluster {name} {limit} (policies: {})",
+            step.number,
+            format::in_stage(&step.stage),
+            format::list(policies)
+        ));
+        return;
+    }
+}
