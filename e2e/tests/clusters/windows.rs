@@ -36,7 +36,10 @@ async fn apply_window(playground: &Playground, policy: &Value, is_active: bool) 
 
 async fn wait_for_window(playground: &Playground, text: &str) {
     wait_for_status(playground, "checkout", &format!("to wait for {text}"), |status| {
-        status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == "WindowClosed" && waiting.message.contains(text))
+        status
+            .waiting_on
+            .as_ref()
+            .is_some_and(|waiting| waiting.reason == "WindowClosed" && waiting.message.contains(text))
     })
     .await;
 }
@@ -54,13 +57,21 @@ async fn check_invalid_windows(playground: &Playground, mut policy: Value) {
         policy["spec"]["windows"] = crds::yaml::from_str(&format!("[{{kind: Deny, {window}}}]")).unwrap();
         assert_fails(&playground.kubectl().apply(&policy.to_string()).await.unwrap(), &[message]);
     }
-    policy["spec"]["windows"] = json!([{"kind": "Deny", "schedule": "0 25 * * *", "duration": "1h"}]);
-    apply(playground, &policy.to_string()).await;
-    eventually("an Event about the schedule", || async {
-        let text = playground.kubectl().ok(&["describe", "ropol", "holidays"]).await?;
-        Ok(if text.contains("must be a cron expression") { Ok(()) } else { Err(text) })
-    })
-    .await;
+    for (spec, message) in [
+        (json!({"analysis": {"templates": [{"templateName": "absent"}]}}), "spec.analysis"),
+        (
+            json!({"windows": [{"kind": "Deny", "schedule": "0 25 * * *", "duration": "1h"}]}),
+            "must be a cron expression",
+        ),
+    ] {
+        policy["spec"] = spec;
+        apply(playground, &policy.to_string()).await;
+        eventually("an Event about the policy", || async {
+            let text = playground.kubectl().ok(&["describe", "ropol", "holidays"]).await?;
+            Ok(if text.contains(message) { Ok(()) } else { Err(text) })
+        })
+        .await;
+    }
     let metrics = playground.metrics(&controllers::leader(playground).await).await.unwrap();
     assert_contains_all(&metrics, &[r#"hub_objects_unreadable{kind="RolloutPolicy",name="holidays"} 1"#]);
 }
@@ -71,7 +82,8 @@ fn rule_74_stages_wait_for_their_windows_across_a_leader_change() {
         label_member(playground, EAST, "env=dev").await;
         label_member(playground, WEST, "env=staging").await;
         let expected = [r#"Policy staging-tuesdays: allows updates at "0 9 * * TUE" America/New_York for 8h"#];
-        let [dev, mut staging, holidays, rollout] = plan_example(playground, &read_example("deployment-windows.yaml"), &expected).await;
+        let [dev, mut staging, holidays, rollout] =
+            plan_example(playground, &read_example("deployment-windows.yaml"), &expected).await;
         apply_window(playground, &dev, true).await;
         apply_window(playground, &staging, false).await;
         check_invalid_windows(playground, holidays.clone()).await;
@@ -105,11 +117,13 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         let hub = playground.kubectl();
         playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
-        for (member, geo, wave) in [(EAST, "geo=us", "wave=1"), (WEST, "geo=us", "wave=2"), (MARS, "geo=eu", "wave=3")] {
+        for (member, geo, wave) in [(EAST, "geo=us", "wave=1"), (WEST, "geo=us", "wave=2"), (MARS, "geo=eu", "wave=3")]
+        {
             hub.ok(&["label", "mc", member, "env=prod", geo, wave, "--overwrite"]).await.unwrap();
         }
         let text = ["policy.yaml", "hands-off.yaml"].map(read_example).join("---\n");
-        let [_, eu, us, mut rollout] = plan_example(playground, &text, &["Policy office-hours-eu", "(Sale); expedite allowed"]).await;
+        let [_, eu, us, mut rollout] =
+            plan_example(playground, &text, &["Policy office-hours-eu", "(Sale); expedite allowed"]).await;
         rollout["spec"]["analysis"]["interval"] = json!("5s");
         rollout["spec"]["workload"]["images"]["app"] = json!(format!("{V2}-e0"));
         for stage in &mut rollout["spec"]["rolloutStrategy"]["stages"].as_array_mut().unwrap()[..2] {

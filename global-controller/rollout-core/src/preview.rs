@@ -130,7 +130,13 @@ struct Wave {
     end: usize,
 }
 
-fn plan_waves(rollout: &Rollout, payload: &Payload, members: &[String], pruned: BTreeSet<String>, inputs: &Inputs) -> Vec<Wave> {
+fn plan_waves(
+    rollout: &Rollout,
+    payload: &Payload,
+    members: &[String],
+    pruned: BTreeSet<String>,
+    inputs: &Inputs,
+) -> Vec<Wave> {
     let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
     campaign.run.pruned_namespaces = pruned;
     let (records, mut waves) = (Map::new(), Vec::new());

@@ -45,7 +45,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             members: members.clone(),
             templates: templates.clone(),
             strategies: strategies.clone(),
-policies: policies.clone(),
+            policies: policies.clone(),
             back_test_seconds,
             diff: arguments.diff,
         };
@@ -155,8 +155,19 @@ fn format_diff(crds::PlannedDiff { members, objects, note }: &crds::PlannedDiff)
 }
 
 fn format_steps(plan: &PlanResponse) -> String {
-    let header =
-        ["STAGE", "STEP", "WEIGHT", "CLUSTERS", "CONCURRENCY", "MAX-FAILURES", "PAUSE", "APPROVAL", "SERIES", "EARLIEST-START", "ADDS"];
+    let header = [
+        "STAGE",
+        "STEP",
+        "WEIGHT",
+        "CLUSTERS",
+        "CONCURRENCY",
+        "MAX-FAILURES",
+        "PAUSE",
+        "APPROVAL",
+        "SERIES",
+        "EARLIEST-START",
+        "ADDS",
+    ];
     let mut lines = vec![header.map(str::to_owned)];
     for step in &plan.steps {
         let (pause, soak) = (format_duration(step.pause_seconds.into()), format_duration(step.soak_seconds.into()));
@@ -177,7 +188,7 @@ fn format_steps(plan: &PlanResponse) -> String {
             wait,
             if step.approval.is_some() { "required" } else { "-" }.to_owned(),
             step.gate.as_ref().map_or("-".to_owned(), |gate| gate.series.to_string()),
-step.earliest_start.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
+            step.earliest_start.as_ref().map(|time| time.0.to_string()).unwrap_or_default(),
             if step.number == 0 { "<none> (approvalBefore)".to_owned() } else { format_names(&step.adds) },
         ]);
     }

@@ -32,7 +32,9 @@ fn release_in(sim: &mut Simulation, namespaces: &[&str]) {
         "" => "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: fast}}".to_owned(),
         _ => format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{namespace: {namespace}, name: a}}}}"),
     };
-    sim.edit(|spec| spec.manifests = Some(format!("[{}]", namespaces.iter().map(object).collect::<Vec<_>>().join(", "))));
+    sim.edit(|spec| {
+        spec.manifests = Some(format!("[{}]", namespaces.iter().map(object).collect::<Vec<_>>().join(", ")));
+    });
     sim.settle();
 }
 
@@ -80,7 +82,10 @@ fn rule_73_editing_or_recreating_the_rollout_evades_nothing() {
     let mut sim = dev_and_eu();
     sim.set_policies([on_label("env", "eu", freeze())]);
     sim.settle();
-    assert_eq!(sim.message(), "Updates frozen by carol on cluster eu1 (RolloutPolicy freeze: incident 42). No end is scheduled.");
+    assert_eq!(
+        sim.message(),
+        "Updates frozen by carol on cluster eu1 (RolloutPolicy freeze: incident 42). No end is scheduled."
+    );
     sim.edit(|spec| spec.stages = None);
     sim.release_image("v3");
     sim.assert_fleet("Frozen", "v3 v1");
@@ -97,8 +102,13 @@ fn rule_73_editing_or_recreating_the_rollout_evades_nothing() {
 #[test]
 fn rule_73_unreadable_policy_holds_its_members_even_if_expedited() {
     let mut sim = dev_and_eu();
-    let problem = Problem { field: "spec".into(), value: "x".into(), message: "bad".into(), scope: ProblemScope::Field };
-    sim.set_policies([on_label("env", "eu", Policy { problem: Some(problem), allow_expedite: true, ..policy("broken") })]);
+    let problem =
+        Problem { field: "spec".into(), value: "x".into(), message: "bad".into(), scope: ProblemScope::Field };
+    sim.set_policies([on_label(
+        "env",
+        "eu",
+        Policy { problem: Some(problem), allow_expedite: true, ..policy("broken") },
+    )]);
     let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
     assert!(plan.warnings[0].contains("PolicyUnreadable"), "{:?}", plan.warnings);
     sim.settle();
@@ -185,7 +195,10 @@ fn rule_73_lint_rejects_an_apply_that_a_policy_blocks() {
     sim.send_report("eu1", ReportOutcome::Observed);
     let decision = sim.propose();
     sim.set_policies([freeze()]);
-    assert_eq!(rollout_core::lint_assignments(&decision, &sim.inputs()), ["eu1 is assigned Apply despite a policy (Frozen)"]);
+    assert_eq!(
+        rollout_core::lint_assignments(&decision, &sim.inputs()),
+        ["eu1 is assigned Apply despite a policy (Frozen)"]
+    );
 }
 
 #[test]
@@ -306,7 +319,8 @@ fn rule_74_plan_predicts_the_start_of_each_stage() {
     let mut sim = staged("dev1 eu1 us1", &[("dev", "soak: 100"), ("eu", "soak: 50"), ("us", "")]);
     sim.set_policies([closed("night", &[(0, 10), (100, 500)]), on_label("env", "asia", policy("other"))]);
     let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
-    let starts: Vec<_> = plan.steps.iter().map(|step| millis_from_time(step.earliest_start.as_ref().unwrap())).collect();
+    let starts: Vec<_> =
+        plan.steps.iter().map(|step| millis_from_time(step.earliest_start.as_ref().unwrap())).collect();
     assert_eq!(starts, [10_000, 500_000, 550_000].map(|millis| START + millis));
     sim.run_to_completion();
     assert_eq!(starts, ["dev1", "eu1", "us1"].map(|name| sim.state.members[name].assigned_at));

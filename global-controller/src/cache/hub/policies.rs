@@ -19,7 +19,7 @@ use crate::common::clock;
 /// Maximum size of a spec, which is recorded with decisions. The most namespaces and windows take half of it.
 const SPEC_LIMIT: FieldLimit<'static> =
     FieldLimit { field: "spec", size: JsonSize::kibibytes(64, 1024), fix: "split the policy" };
-/// How far into the past closed periods are computed. It covers a clock that steps back until the next check.
+/// How far back closed periods are computed. It covers a clock that steps back until the next check.
 const LOOKBACK_MILLIS: Millis = 60_000;
 /// Maximum length of a freeze's author in messages.
 const MAX_AUTHOR_CHARS: usize = 256;
@@ -31,6 +31,7 @@ pub(crate) type ResolvedAnalysis = Result<Arc<rollout_core::RequiredAnalysis>, B
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HubPolicy {
     pub policy: Arc<Policy>,
+    pub uid: String,
     calendar: Arc<Calendar>,
     analysis: Option<Arc<crds::PolicyAnalysis>>,
     /// The time at which the closed periods were computed.
@@ -65,8 +66,14 @@ impl HubPolicy {
             ..Policy::default()
         };
         let calendar = Arc::new(Calendar::parse(&object.spec.windows)?);
-        Ok(Self { policy: Arc::new(policy), calendar, analysis: object.spec.analysis.map(Arc::new), ..Self::default() }
-            .extended(clock::now_millis()))
+        Ok(Self {
+            policy: Arc::new(policy),
+            calendar,
+            uid: metadata.uid.clone().unwrap_or_default(),
+            analysis: object.spec.analysis.map(Arc::new),
+            ..Self::default()
+        }
+        .extended(clock::now_millis()))
     }
 
     /// Returns a policy that blocks whatever the unreadable one might select.

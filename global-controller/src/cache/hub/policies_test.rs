@@ -57,7 +57,11 @@ fn rule_74_windows_follow_daylight_saving_changes() {
     // Santiago skips and repeats an hour at midnight, and Lord Howe Island changes by half an hour.
     assert_closed(&[window("Deny", "@daily", "1h", "America/Santiago")], "09-05T00:00", "09-05T04:00/09-05T05:00");
     assert_closed(&[window("Deny", "* * * * 6", "1m", "America/Santiago")], "04-02T00:00", "04-03T03:00/04-04T04:00");
-    assert_closed(&[window("Deny", "0 * * * 0", "1h", "Australia/Lord_Howe")], "10-01T00:00", "10-02T13:30/10-03T13:00");
+    assert_closed(
+        &[window("Deny", "0 * * * 0", "1h", "Australia/Lord_Howe")],
+        "10-01T00:00",
+        "10-02T13:30/10-03T13:00",
+    );
 }
 
 #[test]
@@ -77,7 +81,8 @@ fn rule_74_schedules_have_standard_cron_semantics() {
 
 #[test]
 fn rule_74_any_allow_window_opens_and_any_deny_window_closes() {
-    let sale = json!({"kind": "Deny", "start": "2027-01-01T10:00:00Z", "end": "2027-01-01T11:00:00Z", "description": "Sale"});
+    let sale =
+        json!({"kind": "Deny", "start": "2027-01-01T10:00:00Z", "end": "2027-01-01T11:00:00Z", "description": "Sale"});
     let windows = [window("Allow", "0 9 * * *", "3h", "UTC"), window("Allow", "0 12 * * *", "1h", "UTC"), sale];
     assert_closed(&windows, "01-01T00:00", "01-01T00:00/01-01T09:00 01-01T10:00/01-01T11:00 01-01T13:00/01-02T09:00");
     assert_eq!(computed(&windows, "01-01T00:00").policy.closed[1].description, "Sale");
@@ -129,7 +134,8 @@ fn rule_73_unreadable_policy_keeps_the_readable_parts_of_its_selection() {
 fn rule_61_policy_change_affects_only_the_rollouts_that_it_matches() {
     let (caches, mut tracker) = (unsynced_caches(), ChangeTracker::default());
     let names = ["east", "west"].map(str::to_owned);
-    let rollout = |name| checkout(&json!({"metadata": {"name": name, "uid": name}, "spec": {"targetClusters": [name]}}));
+    let rollout =
+        |name| checkout(&json!({"metadata": {"name": name, "uid": name}, "spec": {"targetClusters": [name]}}));
     caches.hub.update(|hub| hub.populate(names.iter().map(rollout).collect(), &names));
     tracker.affected_rollouts(&caches, &DirtySet::default());
     for (member, namespace, expected) in [

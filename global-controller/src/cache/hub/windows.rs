@@ -214,7 +214,8 @@ impl Schedule {
             match self.offset_at(local) {
                 AmbiguousOffset::Unambiguous { offset } => instants.extend([to_instant(local, offset)]),
                 // Another start has the instant that this one would have had.
-                AmbiguousOffset::Gap { before, after } if self.starts.contains(&(start + to_instant(local, before) - to_instant(local, after))) => {}
+                AmbiguousOffset::Gap { before, after }
+                    if self.starts.contains(&(start + to_instant(local, before) - to_instant(local, after))) => {}
                 AmbiguousOffset::Gap { after, .. } => {
                     let change = self.zone.following(time_from_millis(to_instant(local, after)).0).next();
                     instants.extend(change.map(|change| change.timestamp().as_millisecond()));

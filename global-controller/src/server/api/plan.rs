@@ -39,6 +39,7 @@ use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
 use crate::cache::hub::artifacts::ArtifactPuller;
 use crate::cache::hub::raw_object::check_spec_size;
+use crate::cache::policy_analysis::preview_policies;
 use crate::common::clock;
 use crate::common::fair_pool::FairPool;
 use crate::context::Context;
@@ -55,6 +56,8 @@ const REQUEST_LIMIT: FieldLimit<'static> = FieldLimit {
     size: JsonSize::kibibytes(MAX_BODY_BYTES / 1024, 24 * 1024),
     fix: "send fewer members and no managedFields",
 };
+/// Maximum number of policies in a request. Computing the windows of one can take milliseconds.
+const MAX_POLICIES: usize = 64;
 /// Allowed length of the back-test window, in seconds.
 const BACK_TEST_SECONDS: std::ops::RangeInclusive<i64> = 60..=30 * 24 * 60 * 60;
 /// Timeout of a back-test.
@@ -320,8 +323,15 @@ fn preview_rollout(
     request: PlanRequest,
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
-    let PlanRequest { rollout: object, members: extra_members, templates, strategies, back_test_seconds, diff } =
-        request;
+    let PlanRequest {
+        rollout: object,
+        members: extra_members,
+        templates,
+        strategies,
+        policies,
+        back_test_seconds,
+        diff,
+    } = request;
     if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
         let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
         return Err((StatusCode::SERVICE_UNAVAILABLE, message));
@@ -341,7 +351,14 @@ fn preview_rollout(
             return Err((StatusCode::UNPROCESSABLE_ENTITY, "the rollout is being deleted".to_owned()));
         }
     };
-    let snapshot = caches.snapshot_with(&uid, Some(&object), &members);
+    if policies.len() > MAX_POLICIES {
+        let message =
+            format!("policies: {}: must be at most {MAX_POLICIES}; submit only the changed ones", policies.len());
+        return Err((StatusCode::UNPROCESSABLE_ENTITY, message));
+    }
+    let mut snapshot = caches.snapshot_with(&uid, Some(&object), &members);
+    snapshot.inputs.hub.policies = preview_policies(caches, &policies, templates.iter().map(read_template).collect())
+        .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?;
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
     let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
@@ -366,12 +383,14 @@ fn resolve_with(
         let strategy = AnalysisTemplate::of_strategy(&strategy.name_any(), generation, &json.to_string());
         (strategy.name.clone(), Arc::new(strategy))
     }));
-    inputs.current.extend(applied.iter().map(|template| {
-        let (name, generation) = (template.name_any(), template.metadata.generation.unwrap_or_default());
-        let json = serde_json::json!(template.spec).to_string();
-        (name.clone(), Arc::new(AnalysisTemplate::new(name, generation, &json)))
-    }));
+    inputs.current.extend(applied.iter().map(read_template));
     object.resolved(&inputs)
+}
+
+fn read_template(template: &RolloutAnalysisTemplate) -> (String, Arc<AnalysisTemplate>) {
+    let (name, generation) = (template.name_any(), template.metadata.generation.unwrap_or_default());
+    let json = serde_json::json!(template.spec).to_string();
+    (name.clone(), Arc::new(AnalysisTemplate::new(name, generation, &json)))
 }
 
 async fn run_back_test(
