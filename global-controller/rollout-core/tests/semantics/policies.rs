@@ -265,7 +265,7 @@ fn rule_74_observed_member_gets_a_new_preflight_and_previous_state() {
 
 #[test]
 fn rule_74_new_leader_at_an_edge_follows_the_window() {
-    for (millis, tag) in [(9_999, "v2"), (10_000, "v1"), (19_999, "v1"), (20_000, "v2")] {
+    for (millis, assigned) in [(9_999, 1), (10_000, 0), (19_999, 0), (20_000, 1)] {
         let mut sim = one_wave("eu1");
         sim.set_policies([closed("night", &[(10, 20)])]);
         sim.decide();
@@ -279,7 +279,8 @@ fn rule_74_new_leader_at_an_edge_follows_the_window() {
         sim.start_term();
         sim.set_reachability("eu1", Reachability::Reachable);
         sim.settle();
-        assert_eq!(sim.count_running(tag), 1, "{millis}");
+        assert_eq!(sim.applied_members().len(), assigned, "{millis}");
+        sim.now += 500;
         sim.run_to_completion();
         sim.assert_fleet("done", "v2");
     }
