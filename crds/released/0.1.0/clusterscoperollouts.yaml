@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+506c95cc
+    rollout.example.com/release: 0.1.0+c18c14fa
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -2604,6 +2604,26 @@ spec:
                 - Failed
                 nullable: true
                 type: string
+              policies:
+                description: The RolloutPolicy objects that match the run on at least one cluster, by name. At most 32 are listed.
+                items:
+                  description: A RolloutPolicy that matches a rollout.
+                  properties:
+                    name:
+                      description: The name of the RolloutPolicy.
+                      maxLength: 253
+                      type: string
+                    requirements:
+                      description: A human-readable summary of what the policy requires.
+                      maxLength: 512
+                      type: string
+                  required:
+                  - name
+                  - requirements
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               quarantinedRevisions:
                 description: |-
                   The revisions that were rolled back, oldest first. They are not rolled out again unless a user retries them with
