@@ -26,11 +26,12 @@ async fn plan_example<const N: usize>(playground: &Playground, text: &str, expec
     crds::yaml::documents::<Value>(text).unwrap().try_into().unwrap()
 }
 
-/// Applies a policy whose first window is always active, or else starts in a week.
+/// Applies a policy whose first window is always active, or else starts in a week (Allow) or two (Deny).
 async fn apply_window(playground: &Playground, policy: &Value, is_active: bool) {
-    let next_week = (Timestamp::now() + SignedDuration::from_hours(7 * 24)).strftime("0 9 %-d %-m *").to_string();
+    let days = if policy["spec"]["windows"][0]["kind"] == "Allow" { 7 } else { 14 };
+    let later = (Timestamp::now() + SignedDuration::from_hours(days * 24)).strftime("0 9 %-d %-m *").to_string();
     let mut policy = policy.clone();
-    policy["spec"]["windows"][0]["schedule"] = json!(if is_active { "* * * * *" } else { &next_week });
+    policy["spec"]["windows"][0]["schedule"] = json!(if is_active { "* * * * *" } else { &later });
     apply(playground, &policy.to_string()).await;
 }
 
