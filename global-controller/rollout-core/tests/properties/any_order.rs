@@ -889,33 +889,6 @@ proptest! {
     }
 
     #[test]
-    fn rule_77_decisions_are_sound_under_windows_and_freezes(
-        spec in staged_spec(5),
-        script in proptest::collection::vec((event(6), 0..30_u8), 0..60),
-    ) {
-        let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04"]));
-        for (event, change) in script {
-            let now = (scenario.sim.now - crate::simulation::START) / 1000;
-            match change {
-                0 => scenario.sim.set_policies([freeze()]),
-                1 => scenario.sim.set_policies([on_label("ring", "b", rollout_core::Policy { allow_expedite: true, ..freeze() })]),
-                2 => scenario.sim.set_policies([closed("windows", &[(now, now + 20), (now + 40, now + 900)])]),
-                3..=6 => scenario.sim.set_policies([]),
-                _ => {}
-            }
-            scenario.apply_event(event);
-            scenario.decide_all();
-            prop_assert_eq!(&scenario.sim.propose().state, &scenario.sim.state);
-            prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
-        }
-        scenario.sim.set_policies([]);
-        scenario.heal(6);
-        scenario.decide();
-        scenario.sim.run_to_completion();
-        assert_ended(&scenario.sim);
-    }
-
-    #[test]
     fn deletion_at_any_time_completes_once_all_agents_acknowledge(
         spec in staged_spec(6),
         script in proptest::collection::vec(event(6), 0..40),
@@ -965,6 +938,33 @@ proptest! {
 
 proptest! {
     #![proptest_config(config(40))]
+
+    #[test]
+    fn rule_77_decisions_are_sound_under_windows_and_freezes(
+        spec in staged_spec(5),
+        script in proptest::collection::vec((event(6), 0..30_u8), 0..60),
+    ) {
+        let mut scenario = Scenario::new(Simulation::new(spec, &["m00", "m01", "m02", "m03", "m04"]));
+        for (event, change) in script {
+            let now = (scenario.sim.now - crate::simulation::START) / 1000;
+            match change {
+                0 => scenario.sim.set_policies([freeze()]),
+                1 => scenario.sim.set_policies([on_label("ring", "b", rollout_core::Policy { allow_expedite: true, ..freeze() })]),
+                2 => scenario.sim.set_policies([closed("windows", &[(now, now + 20), (now + 40, now + 900)])]),
+                3..=6 => scenario.sim.set_policies([]),
+                _ => {}
+            }
+            scenario.apply_event(event);
+            scenario.decide_all();
+            prop_assert_eq!(&scenario.sim.propose().state, &scenario.sim.state);
+            prop_assert_ne!(scenario.sim.waiting_on(), Some(WaitingOn::Decision));
+        }
+        scenario.sim.set_policies([]);
+        scenario.heal(6);
+        scenario.decide();
+        scenario.sim.run_to_completion();
+        assert_ended(&scenario.sim);
+    }
 
     #[test]
     fn properties_hold_for_fleets_larger_than_one_transaction(
