@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 use crate::options::Arguments;
-use crate::rollouts::{LONG_PAUSE, payload};
+use crate::rollouts::{GATE_PAUSE, LONG_PAUSE, payload};
 
 /// The workload that has traffic before its first rollout.
 const NAME: &str = "checkout";
@@ -47,16 +47,24 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Rolls out all services, each with a gate on every member. They all read the metrics of [`NAME`].
+/// Rolls out all services, each with a gate on every member, and again with the gate required by a policy. They all
+/// read the metrics of [`NAME`].
 async fn measure_gated_services(fleet: &Fleet) -> Result<()> {
     let analysis = json!({"successRate": {
         "good": r#"sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout",code!~"5.."}[{{window}}]))"#,
         "total": r#"sum(increase(http_requests_total{cluster="{{cluster}}",workload="checkout"}[{{window}}]))"#,
     }});
     let meter = fleet.meter();
-    fleet.apply_gated_services("v2", Some(&analysis), 60).await?;
+    fleet.apply_gated_services("v2", Some(&analysis), GATE_PAUSE).await?;
     fleet.wait_for_services("v2").await?;
     print_row("rollout to all with a 60s gate: Succeeded", meter.read());
+
+    fleet.require_analysis(analysis, GATE_PAUSE).await?;
+    fleet.settle().await;
+    let meter = fleet.meter();
+    fleet.apply_services("v3").await?;
+    fleet.wait_for_services("v3").await?;
+    print_row("the same as a policy's analysis: Succeeded", meter.read());
     Ok(())
 }
 

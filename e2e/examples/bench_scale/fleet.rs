@@ -78,6 +78,7 @@ impl Fleet {
         if selected < members {
             for_each_index(members, |index| fleet.label_member(index, "group", index / selected)).await?;
         }
+        fleet.apply_policies().await?;
         Ok(fleet)
     }
 

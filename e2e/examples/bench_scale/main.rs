@@ -14,6 +14,7 @@ mod fleet;
 mod meter;
 mod options;
 mod phases;
+mod policies;
 mod rollouts;
 
 use std::collections::BTreeSet;

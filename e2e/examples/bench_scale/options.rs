@@ -22,6 +22,9 @@ pub struct Arguments {
     /// The rollouts' maxConcurrency, in percent.
     #[arg(long, default_value_t = 100)]
     pub max_concurrency: u8,
+    /// Number of policies, each with open windows and a required strategy.
+    #[arg(long, default_value_t = 0)]
+    pub policies: usize,
     /// Time until a fake's update is healthy. Above 0, each update is reported twice.
     #[arg(long, default_value_t = 0)]
     pub delay_millis: u32,

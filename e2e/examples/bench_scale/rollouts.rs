@@ -6,13 +6,15 @@ use anyhow::{Context as _, Result};
 use crds::{ActionKind, ClusterScopeRollout, Phase, RolloutAction};
 use e2e::playground::fakes::{self, VERSION_LABEL};
 use e2e::playground::samples::{self, NAMESPACE};
-use kube::Api;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
+use kube::{Api, Resource};
 use serde_json::{Value, json};
 
 use crate::fleet::{Fleet, for_each_index};
+use crate::policies::strategy_name;
 
-const API_VERSION: &str = "rollout.example.com/v1alpha1";
+/// The duration of an analysis that must pass, in seconds.
+pub const GATE_PAUSE: u32 = 60;
 /// A pause that outlasts every phase, in seconds.
 pub const LONG_PAUSE: u32 = 86_400;
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,15 +44,30 @@ impl Fleet {
         Api::all(self.client.clone())
     }
 
-    /// Applies a rollout with one step, which ends with a pause of `pause` seconds.
-    pub async fn apply(&self, name: &str, mut spec: Value, pause: u32) -> Result<()> {
-        spec["rolloutStrategy"] = json!({
+    /// Returns a strategy with one step, which ends with a pause of `pause` seconds.
+    pub fn strategy(&self, pause: u32) -> Value {
+        json!({
             "maxConcurrency": format!("{}%", self.arguments.max_concurrency),
             "canary": {"steps": [{"setWeight": 100, "pause": pause}], "soakSeconds": 0},
-        });
+        })
+    }
+
+    /// Applies a rollout with [`Self::strategy`]. It is inline, unless policies require a reference.
+    pub async fn apply(&self, name: &str, mut spec: Value, pause: u32) -> Result<()> {
+        if self.arguments.policies == 0 {
+            spec["rolloutStrategy"] = self.strategy(pause);
+        } else {
+            spec["strategyRef"] = json!({"name": strategy_name(pause)});
+        }
+        self.apply_object::<ClusterScopeRollout>(name, spec).await
+    }
+
+    pub async fn apply_object<K: Resource<DynamicType = ()>>(&self, name: &str, spec: Value) -> Result<()> {
+        let kind = ApiResource::erase::<K>(&());
         let object =
-            json!({"apiVersion": API_VERSION, "kind": "ClusterScopeRollout", "metadata": {"name": name}, "spec": spec});
-        self.rollouts().patch(name, &PatchParams::apply("bench-scale"), &Patch::Apply(object)).await?;
+            json!({"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": name}, "spec": spec});
+        let api = Api::<DynamicObject>::all_with(self.client.clone(), &kind);
+        api.patch(name, &PatchParams::apply("bench-scale"), &Patch::Apply(object)).await?;
         Ok(())
     }
 
