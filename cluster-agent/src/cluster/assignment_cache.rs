@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crds::{AssignedWorkload, BundleRequest, Intent, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec};
 use kube::ResourceExt as _;
@@ -17,7 +16,8 @@ use crate::cluster::assignment::{Target, WorkloadTarget};
 #[derive(Debug)]
 pub struct AssignmentCache {
     store: Store<RolloutAssignment>,
-    synced: AtomicBool,
+    /// Replaces `Store::wait_until_ready`, which wakes only the last of several waiting tasks.
+    synced: watch::Sender<bool>,
     changes: watch::Sender<()>,
     /// The bundle of each rollout that has one, and the [`object_id`] of each of its objects.
     bundles: Mutex<BTreeMap<String, (BundleRequest, BTreeSet<u64>)>>,
@@ -30,14 +30,18 @@ impl AssignmentCache {
     /// Creates an empty cache and its writer.
     pub fn new() -> (Arc<Self>, Writer) {
         let (store, writer) = reflector::store();
-        let cache =
-            Self { store, synced: AtomicBool::new(false), changes: watch::Sender::new(()), bundles: Mutex::default() };
+        let cache = Self {
+            store,
+            synced: watch::Sender::new(false),
+            changes: watch::Sender::new(()),
+            bundles: Mutex::default(),
+        };
         (Arc::new(cache), writer)
     }
 
     /// Records that the initial list is complete.
     pub fn mark_synced(&self) {
-        self.synced.store(true, Ordering::Relaxed);
+        self.synced.send_replace(true);
     }
 
     /// Notifies the subscribers of a change.
@@ -47,7 +51,7 @@ impl AssignmentCache {
 
     /// Returns true once the initial list is complete.
     pub fn has_synced(&self) -> bool {
-        self.synced.load(Ordering::Relaxed)
+        *self.synced.borrow()
     }
 
     /// Returns all assignments.
@@ -60,11 +64,10 @@ impl AssignmentCache {
         self.all().iter().map(|assignment| assignment.name_any()).collect()
     }
 
-    /// Waits until the initial list is complete. Never completes if the writer has been dropped.
+    /// Waits until the initial list is complete.
     pub async fn wait_for_sync(&self) {
-        if self.store.wait_until_ready().await.is_err() {
-            std::future::pending::<()>().await;
-        }
+        // This fails only without a sender, and `self` has one.
+        let _ = self.synced.subscribe().wait_for(|synced| *synced).await;
     }
 
     /// Returns the assignment of a rollout.
@@ -162,6 +165,18 @@ mod tests {
 
     use super::*;
     use crate::testing::objects::{config_map_ref, manifest_assignment};
+
+    #[tokio::test]
+    async fn sync_wakes_every_waiting_task() {
+        let (cache, mut writer) = AssignmentCache::new();
+        let waiters = [Arc::clone(&cache), Arc::clone(&cache)]
+            .map(|cache| tokio::spawn(async move { cache.wait_for_sync().await }));
+        tokio::task::yield_now().await;
+        writer.apply_watcher_event(&Event::InitDone);
+        cache.mark_synced();
+        let all = futures::future::try_join_all(waiters);
+        tokio::time::timeout(std::time::Duration::from_secs(30), all).await.unwrap().unwrap();
+    }
 
     #[test]
     fn assignment_references_the_objects_of_its_current_bundle() {
