@@ -10,8 +10,11 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
-/// Timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a read.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a write, which is the API server's own default. The server compiles every CEL rule, which takes seconds
+/// under load. It discards that work if the client gives up, so with a short timeout no attempt might ever succeed.
+const APPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Retry interval while the hub is unreachable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -44,16 +47,13 @@ async fn apply_crd_if_newer(
     crd: &CustomResourceDefinition,
 ) -> Result<bool> {
     let error_context = || format!("failed to sync CRD '{name}'");
-    match timeout(REQUEST_TIMEOUT, api.get_opt(name)).await.with_context(error_context)? {
+    match timeout(READ_TIMEOUT, api.get_opt(name)).await.with_context(error_context)? {
         Ok(Some(installed)) if !crds::should_replace_crd(crd, &installed) => return Ok(false),
         Ok(_) => {}
         Err(error) => return handle_rejection(name, error),
     }
     let parameters = PatchParams::apply(CONTROLLER_MANAGER).force();
-    match timeout(REQUEST_TIMEOUT, api.patch(name, &parameters, &Patch::Apply(crd)))
-        .await
-        .with_context(error_context)?
-    {
+    match timeout(APPLY_TIMEOUT, api.patch(name, &parameters, &Patch::Apply(crd))).await.with_context(error_context)? {
         Ok(_) => Ok(true),
         Err(error) => handle_rejection(name, error),
     }
