@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 /// Memory per cluster in MiB, including API server, etcd, controllers and agent.
 const CLUSTER_MEBIBYTES: u64 = 600;
 /// Clusters per CPU core. An idle cluster uses 3% of a core and an active one 10%, so more would starve the tests.
-const CLUSTERS_PER_CORE: usize = 7;
+const CLUSTERS_PER_CORE: usize = 6;
 /// Delay after the first request, so that tests starting together are all queued before any is admitted.
 const ADMISSION_DELAY: Duration = Duration::from_secs(1);
 
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn capacity_is_limited_by_cores_and_memory() {
-        assert_eq!(max_clusters(2, 20_000), 14);
+        assert_eq!(max_clusters(2, 20_000), 12);
         assert_eq!(max_clusters(8, 6_000), 10);
         assert_eq!(max_clusters(1, 100), 1, "at least one cluster is always allowed");
     }

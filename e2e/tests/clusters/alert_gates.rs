@@ -5,7 +5,7 @@
 
 use crate::common::{
     CANARY, V2, V3, apply, assert_contains_all, assert_only_rolled_back, checkout_states, members_with, rollout,
-    start_fleet, stop_fleet, wait_for_describe, wait_for_phase, wait_for_reason,
+    start_fleet, stop_fleet, wait_for_describe, wait_for_phase, wait_for_reason, wait_for_status,
 };
 use crds::Phase;
 use e2e::alertmanager::Alertmanager;
@@ -104,9 +104,13 @@ async fn alert_rolls_back_canary(playground: &Playground, alertmanager: &Alertma
 /// Both earlier alerts are still firing, but they started before this run.
 async fn alertmanager_outage_holds(playground: &Playground, alertmanager: &Alertmanager) {
     let image = "registry.example.com/checkout:v4";
-    // The watchdog was just received. The pause is long enough for it to expire even on a slow machine.
-    playground.kill_part("alertmanager-1").await.unwrap();
     apply(playground, &checkout(image, 45)).await;
+    // The outage starts after the preflight, and the pause is long enough for the watchdog to expire.
+    wait_for_status(playground, "checkout", "to update the canary", |status| {
+        status.run == 3 && status.counts.assigned > 0
+    })
+    .await;
+    playground.kill_part("alertmanager-1").await.unwrap();
     let held = wait_for_reason(playground, "checkout", "GateNoData").await;
     assert_eq!((held.phase, held.step), (Some(Phase::Holding), 1));
     assert_eq!(members_with(playground, image).await, [CANARY]);

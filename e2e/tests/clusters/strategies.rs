@@ -67,6 +67,7 @@ fn rule_72_75_tenant_reaches_production_only_through_the_required_strategy() {
         deploy(playground, rollout).await;
         wait_for_reason(playground, NAME, "StrategyMissing").await;
         apply(playground, strategy).await;
+        wait_for_status(playground, NAME, "to start with the strategy", |status| status.run == 3).await;
         assert_wait_exits(playground, &[NAME, "--stage", "staging"], 0).await;
         wait_for_approval(playground, NAME, "prod", 0).await;
         tenant_cannot_remove_the_approval(playground, rollout, &inline).await;
@@ -109,7 +110,11 @@ async fn plan_reads_the_file(playground: &Playground, strategy: &str, rollout: &
     let (file, url) = (playground.dir().join("governed.yaml"), controllers::dashboard_url(playground));
     let analysis = "analysis: {args: [{name: service, value: checkout}]}";
     std::fs::write(&file, format!("{strategy}---\n{rollout}  {analysis}\n")).unwrap();
-    let plan = playground.plugin().ok(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await.unwrap();
+    let plan = eventually("the controller to know the template", || async {
+        let output = playground.plugin().run(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await?;
+        Ok(if output.stdout.contains("smoke.orders") { Ok(output.stdout) } else { Err(output.stdout + &output.stderr) })
+    })
+    .await;
     assert_contains_all(&plan, &["RolloutStrategy standard", "smoke.orders", "checkout.shop/health"]);
 }
 

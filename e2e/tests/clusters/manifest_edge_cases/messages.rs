@@ -6,6 +6,7 @@ use e2e::playground::Playground;
 use super::{IMAGE_PATH, apply_on_members, expect_phase, field_values, revisions_in};
 use crate::common::{
     CANARY, apply, assert_contains_all, eventually, kubectl_on, member_kubectl, wait_for_phase, wait_for_reason,
+    wait_for_status,
 };
 
 const INITIAL_OBJECTS: &str = include_str!("messages-before.yaml");
@@ -22,6 +23,9 @@ pub(super) async fn failure_message_has_cause_and_working_command(playground: &P
     let expected = ["Rolled back: ", "cluster prod-us-east did not become healthy within 20s", "violates PodSecurity"];
     assert_contains_all(&message, &expected);
     canary.ok(&["label", "namespace", "restricted", "pod-security.kubernetes.io/enforce-"]).await.unwrap();
+    // The short deadline only served to fail quickly. A busy machine would miss it.
+    let deadline = r#"{"spec": {"rolloutStrategy": {"progressDeadlineSeconds": 600}}}"#;
+    playground.kubectl().ok(&["patch", "csro", "restricted", "--type=merge", "-p", deadline]).await.unwrap();
     let (_, command) = message.rsplit_once("kubectl clusterrollout ").unwrap();
     playground.plugin().ok(&command.split(' ').collect::<Vec<_>>()).await.unwrap();
     wait_for_phase(playground, "restricted", Phase::Succeeded).await;
@@ -33,13 +37,15 @@ pub(super) async fn incomplete_rollback_is_reported_until_it_completes(playgroun
     apply(playground, revisions_in(include_str!("messages.yaml"))[1]).await;
     wait_for_canary_image(playground, "registry.example.com/app:never-ready-2").await;
     member_kubectl(playground, CANARY).apply(include_str!("messages-webhook.yaml")).await.unwrap();
-    let message = wait_for_reason(playground, "stuck", "RollbackIncomplete").await.waiting_on.unwrap().message;
+    // On a busy machine, the rollback can exceed its deadline before the agent reports the cause.
+    let status = wait_for_status(playground, "stuck", "to name the webhook that blocks the rollback", |status| {
+        let waiting = status.waiting_on.as_ref();
+        waiting.is_some_and(|one| one.reason == "RollbackIncomplete" && one.message.contains("gate.stuck.example.com"))
+    });
+    let message = status.await.waiting_on.unwrap().message;
     let expected = "Rollback incomplete on cluster prod-us-east: ";
     assert!(message.starts_with(expected), "{message}");
-    assert_contains_all(
-        &message,
-        &["gate.stuck.example.com", "(app=registry.example.com/app:never-ready-2) may still be running"],
-    );
+    assert_contains_all(&message, &["(app=registry.example.com/app:never-ready-2) may still be running"]);
     let explained = playground.plugin().ok(&["explain", "stuck"]).await.unwrap();
     assert!(!explained.contains("kubectl clusterrollout retry"), "{explained}");
     let webhook = ["delete", "validatingwebhookconfiguration", "stuck-left-behind"];
