@@ -89,11 +89,11 @@ pub use v1alpha1::payload::secret::SecretError;
 pub use v1alpha1::payload::substitution::{
     MAX_VARIABLES, MAX_VARIABLES_BYTES, Substitution, SubstitutionError, has_variable, is_variable_name,
 };
-pub use v1alpha1::payload::{Content, FullPayload, Payload, Revision};
+pub use v1alpha1::payload::{Content, FullPayload, OnNewRevision, Payload, Revision};
 pub use v1alpha1::policy::*;
 pub use v1alpha1::rollout::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, OnNewRevision, Rollback, RollbackMode,
-    RollbackScope, RolloutStrategy, RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,
+    ClusterScopeRollout, ClusterScopeRolloutSpec, Dependency, FailureTolerance, Rollback, RollbackMode, RollbackScope,
+    RolloutStrategy, RolloutStrategySpec, StrategyReference, WaveOrder, spec_hash,
 };
 pub use v1alpha1::scopes::{KINDS_RESOURCE, NAMESPACES_RESOURCE, Scopes};
 pub use v1alpha1::selector::{ClusterSelector, SelectorOperator, SelectorRequirement};

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c18c14fa
+    rollout.example.com/release: 0.1.0+ee2bb84d
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -472,7 +472,8 @@ spec:
                   minSamples:
                     description: |-
                       The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-                      effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                      effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+                      1000. Defaults to 1.
                     format: int64
                     maximum: 1000.0
                     minimum: 1.0
@@ -1711,7 +1712,8 @@ spec:
                             minSamples:
                               description: |-
                                 The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-                                effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                                effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+                                1000. Defaults to 1.
                               format: int64
                               maximum: 1000.0
                               minimum: 1.0
@@ -2642,6 +2644,9 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              restoring:
+                description: Whether the run returns clusters to the accepted revision after the spec was reverted. No policy blocks such a run.
+                type: boolean
               revision:
                 description: The revision (payload hash) of the current run.
                 maxLength: 64

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+6f68777c
+    rollout.example.com/release: 0.1.0+59c20582
   name: rolloutanalysistemplates.rollout.example.com
 spec:
   group: rollout.example.com
@@ -424,7 +424,8 @@ spec:
               minSamples:
                 description: |-
                   The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-                  effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                  effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+                  1000. Defaults to 1.
                 format: int64
                 maximum: 1000.0
                 minimum: 1.0

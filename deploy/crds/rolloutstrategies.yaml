@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+eeea6e9f
+    rollout.example.com/release: 0.1.0+6ca43490
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -631,7 +631,8 @@ spec:
                         minSamples:
                           description: |-
                             The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-                            effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                            effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+                            1000. Defaults to 1.
                           format: int64
                           maximum: 1000.0
                           minimum: 1.0

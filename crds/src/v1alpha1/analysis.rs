@@ -87,7 +87,8 @@ pub struct Analysis {
     #[schemars(range(min = 0, max = 1000))]
     pub failure_limit: Option<i64>,
     /// The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-    /// effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+    /// effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+    /// 1000. Defaults to 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub min_samples: Option<i64>,

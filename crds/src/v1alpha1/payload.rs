@@ -266,6 +266,16 @@ impl Workload {
     }
 }
 
+/// What happens when the payload changes during a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum OnNewRevision {
+    /// A new run replaces the current one.
+    #[default]
+    Supersede,
+    /// The current run finishes first.
+    Queue,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::canary::Canary;
 use super::duration::duration_schema;
 use super::payload::substitution::variables_schema;
-use super::payload::{Content, Payload};
+use super::payload::{Content, OnNewRevision, Payload};
 use crate::{
     Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests,
     Override, Seconds, Stage, Workload, short_sha256,
@@ -287,16 +287,6 @@ pub struct RolloutStrategySpec {
     #[serde(default)]
     #[schemars(range(min = 0, max = 86_399))]
     pub min_ready_seconds: i64,
-}
-
-/// What happens when the payload changes during a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum OnNewRevision {
-    /// A new run replaces the current one.
-    #[default]
-    Supersede,
-    /// The current run finishes first.
-    Queue,
 }
 
 /// The order in which selected clusters are updated, and the concurrency limit per failure domain. Clusters in

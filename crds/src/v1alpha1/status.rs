@@ -103,6 +103,9 @@ pub struct ClusterScopeRolloutStatus {
     /// state from before that run.
     #[serde(default)]
     pub settled_run: i64,
+    /// Whether the run returns clusters to the accepted revision after the spec was reverted. No policy blocks such a run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restoring: bool,
     /// The reason that the rollout is waiting. Unset when the rollout has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_on: Option<WaitingOn>,

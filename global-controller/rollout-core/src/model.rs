@@ -9,6 +9,7 @@ pub(crate) mod claims;
 pub(crate) mod content;
 pub(crate) mod decision;
 pub(crate) mod dependencies;
+pub(crate) mod failure_rules;
 pub(crate) mod history;
 pub(crate) mod hooks;
 pub(crate) mod hub;

@@ -8,6 +8,7 @@ pub(crate) mod dependencies;
 pub(crate) mod impact;
 pub(crate) mod policy;
 mod queue;
+pub(crate) mod required_analysis;
 pub(crate) mod selection;
 pub(crate) mod stages;
 pub(crate) mod strategy;

@@ -62,7 +62,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
         return plan;
     }
     plan.notes.extend(rollout.hooks.plan_notes());
-    let waves = plan_waves(rollout, payload, &members, state.pruned_namespaces(&payload.content, inputs), inputs);
+    let waves = plan_waves(rollout, payload, &members, state.previous_namespaces(inputs), inputs);
     let mut offsets = Vec::new();
     for wave in &waves {
         offsets.push(plan.min_duration_seconds);
@@ -138,7 +138,7 @@ fn plan_waves(
     inputs: &Inputs,
 ) -> Vec<Wave> {
     let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
-    campaign.run.pruned_namespaces = pruned;
+    campaign.run.previous_namespaces = pruned;
     let (records, mut waves) = (Map::new(), Vec::new());
     campaign.count_stages(&records, inputs);
     campaign.protect_stages(&records, inputs);

@@ -144,17 +144,11 @@ fn merge_outcomes(header: &mut Header, status: &ClusterScopeRolloutStatus) {
     header.quarantine.drain(..surplus);
 }
 
-/// Recognizes the two runs of a revert (rule 52), which the status does not mark.
-///
-/// Only a revert rolls back a revision that is not quarantined. A run of the accepted revision at full weight and
-/// without a pending approval is taken as restoring, so that an abort or a failure cannot quarantine that revision.
+/// Recognizes the two runs of a revert (rule 52). Only a revert rolls back a revision that is not quarantined.
 fn recover_revert(header: &Header, run: &mut Run, status: &ClusterScopeRolloutStatus) {
     run.failure.reverted = run.phase == RunPhase::RollingBack && !header.quarantine.contains(&run.revision);
-    let is_last_wave = status.run == run.number
-        && status.weight == i32::from(Weight::FULL.percent())
-        && status.stage.is_empty()
-        && status.pending_approvals.is_empty();
-    if run.is_progressing() && is_last_wave && header.accepted_revision.as_ref() == Some(&run.revision) {
+    let is_restoring = status.run == run.number && status.restoring;
+    if run.is_progressing() && is_restoring && header.accepted_revision.as_ref() == Some(&run.revision) {
         (run.restoring, run.step) = (true, run.strategy.steps.len());
     }
 }

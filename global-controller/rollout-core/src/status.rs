@@ -152,6 +152,7 @@ impl StatusView<'_> {
             accepted_revision: self.state().header.accepted_revision.clone(),
             quarantined_revisions: self.state().header.quarantine.clone(),
             settled_run: self.state().header.settled_run,
+            restoring: run.is_some_and(Run::is_restoring),
             waiting_on: self.waiting.as_ref().map(|waiting| waiting.status(self.name(), self.inputs())),
             gate: self.gate_status(),
             started_at: run.map(|run| time_from_millis(run.started_at)),

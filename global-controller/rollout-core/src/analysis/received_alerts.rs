@@ -103,6 +103,7 @@ fn stage_alert_failure(
     let assignment_times: BTreeMap<&str, Millis> = state
         .records_in(run)
         .filter(|(name, record)| record.phase.is_assigned() && inputs.stage_of(run, name, Some(record)) == stage)
+        .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
         .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
     find_firing_alerts(rule, &assignment_times, run.started_at, state, inputs)

@@ -11,8 +11,8 @@ use super::received_alerts::find_firing_alerts;
 use super::{ActiveGate, GateEvaluation, PolicyScope};
 use crate::progress::reports::proves_health;
 use crate::{
-    GateId, Inputs, MemberRecord, Millis, Payload, Policy, QueryEvidence, RolloutState, Run, RunPhase, Verification,
-    VerificationPhase,
+    GateId, Inputs, MemberRecord, Millis, Outage, Payload, Policy, QueryEvidence, RolloutState, Run, RunPhase,
+    Verification, VerificationPhase,
 };
 
 /// How long a member may take to become healthy before it is measured anyway, and how much longer than expected a deleted
@@ -66,8 +66,8 @@ fn run_of(state: &RolloutState, Verification { run, revision, .. }: &Verificatio
     let latest = state.run().filter(|latest| latest.revision == *revision).map(|latest| &latest.payload);
     let content = latest.or_else(|| state.history.payloads.get(revision))?.clone();
     let campaigns = state.latest.iter().chain(&state.catch_up);
-    let pruned_namespaces = campaigns.flat_map(|campaign| campaign.run.pruned_namespaces.clone()).collect();
-    Some(Rc::new(Run { pruned_namespaces, ..Run::new(*run, Payload { revision: revision.clone(), content }, 0) }))
+    let previous_namespaces = campaigns.flat_map(|campaign| campaign.run.previous_namespaces.clone()).collect();
+    Some(Rc::new(Run { previous_namespaces, ..Run::new(*run, Payload { revision: revision.clone(), content }, 0) }))
 }
 
 /// Returns whether a member has yet to pass, or has passed and is in a pause of its stage or in the rollback window.
@@ -96,7 +96,8 @@ impl VerifiedMember<'_> {
     /// Returns the gates that are being measured, each with its policy.
     pub fn gates(&self) -> impl Iterator<Item = (&Policy, ActiveGate<'_>)> {
         let Verification { run, phase, since, .. } = *self.verification;
-        self.policies.iter().filter(move |_| phase != VerificationPhase::Assigned).filter_map(move |policy| {
+        let is_due = !matches!(phase, VerificationPhase::Assigned | VerificationPhase::Started);
+        self.policies.iter().filter(move |_| is_due).filter_map(move |policy| {
             let analysis = policy.analysis.as_deref()?;
             let ends_at = since + i64::from(analysis.min_duration_seconds) * 1000;
             let active = ActiveGate {
@@ -112,17 +113,11 @@ impl VerifiedMember<'_> {
         })
     }
 
-    /// Returns the time from which alerts count. After a store loss, the time of the assignment is unknown.
+    /// Returns the time from which alerts count. The time of the assignment is unknown after a store loss, and says
+    /// nothing about an update that was withheld.
     fn assigned_at(&self) -> Millis {
-        if self.record.assigned_at == 0 { self.verification.since } else { self.record.assigned_at }
-    }
-
-    /// Returns whether the update has reached the member, and was not withheld or recalled (rule 77).
-    pub fn is_applied(&self) -> bool {
-        let Self { record, verification, .. } = self;
-        let is_recalled = record.run == verification.run && !record.phase.is_assigned();
-        verification.phase != VerificationPhase::Assigned
-            || (record.updated == crate::UpdateStatus::Yes && !is_recalled)
+        let is_known = self.record.assigned_at != 0 && self.record.outage != Outage::Withheld;
+        if is_known { self.record.assigned_at } else { self.verification.since }
     }
 
     pub fn health(&self, inputs: &Inputs) -> Health {
@@ -160,7 +155,10 @@ impl VerifiedMember<'_> {
             ..result
         };
         let assigned = BTreeMap::from([(self.name.as_str(), self.assigned_at())]);
-        let alerts = self.policies.iter().filter(|_| self.is_applied()).filter_map(|policy| {
+        let is_withheld =
+            self.record.outage == Outage::Withheld && self.verification.phase == VerificationPhase::Assigned;
+        let counts_alerts = !is_withheld && inputs.has_received_update(self.name, self.record);
+        let alerts = self.policies.iter().filter(|_| counts_alerts).filter_map(|policy| {
             let mut rules = policy.analysis.as_ref()?.gate.alerts.iter();
             let (text, members) =
                 rules.find_map(|rule| find_firing_alerts(rule, &assigned, self.assigned_at(), state, inputs))?;

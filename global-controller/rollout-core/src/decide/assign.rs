@@ -97,7 +97,7 @@ fn assign_observe(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout, 
             continue;
         }
         // The wait can last for days, in which `Observe` would stop drift repair.
-        if draft.inputs.policy_block(run, name, record).is_some() {
+        if !run.may_revert(record) && draft.inputs.policy_block(run, name, record).is_some() {
             continue;
         }
         let is_unchanged = record.is_none_or(|record| {
@@ -175,7 +175,7 @@ fn assign_apply(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, stage: usi
         if let Some(domains) = &mut domains {
             domains.reserve(draft, name);
         }
-        if run.is_progressing() && !run.extending && !run.restoring {
+        if run.is_progressing() && draft.state.header.accepted_revision.as_ref() != Some(&run.revision) {
             late_rollback::forget_last_success(draft, name);
         }
         let is_changed = !draft.inputs.runs_revision(run, name, &observed.images);

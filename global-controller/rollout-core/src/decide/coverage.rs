@@ -28,9 +28,14 @@ pub(super) fn sync_coverage(
     let may_be_chosen = coverage.is_partial || coverage.selection_hash != selection_hash;
     let has_late_member = before.filter(|_| may_be_chosen).is_some_and(|before| {
         let known: BTreeSet<&String> = before.members.iter().collect();
-        latest.members.iter().filter(|name| !known.contains(name) && inputs.is_protected(run, name)).any(|name| {
+        // An unreadable policy may turn out to require a strategy.
+        let may_be_protected = |name: &str| {
+            inputs.is_protected(run, name) || inputs.policies_for(run, name).any(|policy| policy.problem.is_some())
+        };
+        latest.members.iter().filter(|name| !known.contains(name) && may_be_protected(name)).any(|name| {
             let index = inputs.stage_of(run, name, None);
-            let has_begun = before.run.step > 0 || (before.run.has_assigned && before.run.stage().started > 0);
+            let is_committed = before.run.has_assigned || before.run.stage_index > 0;
+            let has_begun = before.run.step > 0 || (is_committed && before.run.stage().started > 0);
             run.is_finished() || run.stage_at(index).has_succeeded() || (index == before.run.stage_index && has_begun)
         })
     });

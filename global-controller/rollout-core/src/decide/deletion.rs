@@ -76,8 +76,10 @@ fn withdraw_all(draft: &mut Draft<'_>) {
 fn must_roll_back_first(draft: &Draft<'_>, name: &str) -> bool {
     let (Some(run), Some(record)) = (draft.state.run(), draft.state.members.get(name)) else { return false };
     let (inputs, now) = (draft.inputs, draft.inputs.now);
-    let is_left_over_from_run =
-        record.run != run.number || run.is_failed_or_aborted() || run.gating.policy_failure.is_some();
+    let is_left_over_from_run = record.run != run.number
+        || run.is_failed_or_aborted()
+        || run.gating.policy_failure.is_some()
+        || draft.state.was_canceled(name);
     let since = match record.phase {
         // An unreachable member gets its full deadline when it reconnects.
         MemberPhase::Deferred => now,

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use crds::{Intent, ReportOutcome};
 
-use super::build_assignment;
 use super::draft::Draft;
+use super::{build_assignment, verify};
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::{Command, EventKind};
 use crate::{MemberPhase, MemberRecord, MemberSelection};
@@ -33,7 +33,10 @@ pub(super) fn withdraw_leavers(draft: &mut Draft<'_>, selection: &MemberSelectio
     let selected: BTreeSet<&str> = selection.members.iter().map(String::as_str).collect();
     for name in leavers {
         let is_skipped = draft.state.phase_of(&name) == MemberPhase::Skipped && selected.contains(name.as_str());
-        if !is_skipped && !contested.contains(&name) && !must_keep_assignment(draft, &name) {
+        let record = draft.state.members.get(&name).filter(|_| draft.inputs.has_agent(&name));
+        if record.is_some_and(|record| draft.inputs.is_undeliverable(&draft.state, &name, record)) {
+            verify::cancel_update(draft, &name);
+        } else if !is_skipped && !contested.contains(&name) && !must_keep_assignment(draft, &name) {
             withdraw_member(draft, &name, false);
         }
     }

@@ -394,7 +394,7 @@ fn record_after_reachability(
         }
         // Another replica may have delivered the assignment already, so a report does not mean that the deadline ran.
         (MemberPhase::Applying { .. }, _) if is_updating && record.outage == Outage::Withheld => {
-            next.phase = MemberPhase::Applying { since: now };
+            (next.phase, next.assigned_at) = (MemberPhase::Applying { since: now }, now);
             next.outage = if reachability == Reachability::Reachable { Outage::None } else { Outage::Ongoing };
         }
         // The member may never have received its assignment, so its deadline starts now.

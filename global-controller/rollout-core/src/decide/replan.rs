@@ -50,9 +50,9 @@ fn restart_step(draft: &mut Draft<'_>, rollout: &Rollout) {
     if run.restoring {
         // No member that ran the revision before is left, so the others need the steps.
         let payload = Payload { revision: run.revision.clone(), content: run.payload.clone() };
-        let pruned_namespaces = std::mem::take(&mut run.pruned_namespaces);
+        let previous_namespaces = std::mem::take(&mut run.previous_namespaces);
         *run = start::new_run(run.number, rollout, &payload, &inputs.gates, run.started_at);
-        run.pruned_namespaces = pruned_namespaces;
+        run.previous_namespaces = previous_namespaces;
     } else if run.is_past_steps() || run.step == 0 {
         let was_approved = run.strategy.has_approval_before();
         run.enter_stage(run.stage_index);
@@ -153,7 +153,11 @@ fn with_pending_leavers(draft: &mut Draft<'_>, desired: &[String]) -> Vec<String
 
 /// Returns whether a member stays in the plan if it is deselected, until the analysis of a policy has ended (rule 76).
 pub(super) fn must_stay_in_plan(draft: &Draft<'_>, name: &str) -> bool {
-    let is_unverified = draft.state.members.get(name).is_some_and(crate::MemberRecord::is_unverified);
+    let is_unverified = draft
+        .state
+        .members
+        .get(name)
+        .is_some_and(|record| record.is_unverified() && !draft.inputs.is_undeliverable(&draft.state, name, record));
     is_unverified && draft.state.phase_of(name).is_assigned() && draft.inputs.has_agent(name)
 }
 
@@ -161,8 +165,11 @@ pub(super) fn must_stay_in_plan(draft: &Draft<'_>, name: &str) -> bool {
 /// decision are removed from `members`.
 fn reset_returning_members(draft: &mut Draft<'_>, members: &mut Vec<String>) {
     let planned: BTreeSet<&String> = draft.state.planned_members().iter().collect();
-    let has_assignment = |phase: MemberPhase| phase.is_assigned() || phase == MemberPhase::Observing;
-    let returning = members.iter().filter(|name| !planned.contains(name) && has_assignment(draft.state.phase_of(name)));
+    let has_assignment = |name: &str| {
+        let phase = draft.state.phase_of(name);
+        phase.is_assigned() || phase == MemberPhase::Observing || draft.state.was_canceled(name)
+    };
+    let returning = members.iter().filter(|name| !planned.contains(name) && has_assignment(name));
     for name in returning.cloned().collect::<Vec<_>>() {
         if draft.reserve_member(&name) {
             draft.update_record(CampaignKind::Latest, &name, |record| record.phase = MemberPhase::Planned);

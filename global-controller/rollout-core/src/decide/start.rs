@@ -80,7 +80,7 @@ pub(super) fn start_run(draft: &mut Draft<'_>, rollout: &Rollout, mut campaign: 
         draft.state.header.settled_run = draft.state.header.runs_started;
     }
     run.expedited_by = draft.state.header.expedited.take().map(|(_, user)| user);
-    run.pruned_namespaces = draft.state.pruned_namespaces(&run.payload, draft.inputs);
+    run.previous_namespaces = draft.state.previous_namespaces(draft.inputs);
     record_superseded_run(draft, run);
     let (number, revision, total) = (run.number, run.revision.short(), format::clusters(campaign.members.len()));
     let message = if run.restoring {

@@ -4,7 +4,7 @@
 use crds::Verdict;
 
 use super::draft::Draft;
-use super::{failures, late_rollback};
+use super::{build_assignment, failures, late_rollback};
 use crate::analysis::GateEvaluation;
 use crate::analysis::required::{GRACE_MILLIS, Health, VerifiedMember, is_measured, verified_members, window_of};
 use crate::common::format;
@@ -39,8 +39,14 @@ pub(super) fn check_members(draft: &mut Draft<'_>) {
             if may_pass && store(draft, member.name, None) {
                 (draft.has_more, draft.needs_replan) = (true, true);
             }
+        } else if state.header.deleting && inputs.is_undeliverable(&state, member.name, member.record) {
+            cancel_update(draft, member.name);
         } else if let Some((_, cause)) = deadline(&member, &state, inputs).filter(|(at, _)| *at <= inputs.now) {
-            roll_back(draft, &member, member.without_evidence(Some(Verdict::Fail), cause));
+            if state.header.deleting && !inputs.has_received_update(member.name, member.record) {
+                cancel_update(draft, member.name);
+            } else {
+                roll_back(draft, &member, member.without_evidence(Some(Verdict::Fail), cause));
+            }
         } else if let Some(phase) = next_phase(&member, inputs) {
             store(draft, member.name, Some(Verification { phase, since: inputs.now, ..member.verification.clone() }));
         }
@@ -71,13 +77,29 @@ fn store(draft: &mut Draft<'_>, name: &str, verification: Option<Verification>) 
 }
 
 fn next_phase(member: &VerifiedMember<'_>, inputs: &Inputs) -> Option<VerificationPhase> {
-    let is_late = member.is_applied() && member.verification.since + GRACE_MILLIS <= inputs.now;
+    use VerificationPhase::{Assigned, Measuring, Started, Unready};
     match (member.verification.phase, member.health(inputs)) {
-        (VerificationPhase::Assigned | VerificationPhase::Unready, Health::Serving) => {
-            Some(VerificationPhase::Measuring)
-        }
-        (VerificationPhase::Assigned, health) if is_late || health == Health::Idle => Some(VerificationPhase::Unready),
+        (Assigned | Started | Unready, Health::Serving) => Some(Measuring),
+        (Assigned | Started, Health::Idle) => Some(Unready),
+        _ if !inputs.has_received_update(member.name, member.record) => None,
+        (Assigned, Health::Unhealthy) => Some(Started),
+        (Assigned | Started, _) if member.verification.since + GRACE_MILLIS <= inputs.now => Some(Unready),
         _ => None,
+    }
+}
+
+/// Rolls back one member whose update has not arrived, so that it never does. This is not a failure (rule 77).
+pub(super) fn cancel_update(draft: &mut Draft<'_>, name: &str) {
+    let Some(number) = draft.state.members.get(name).map(|record| record.run) else { return };
+    let kind = campaign_of(&draft.state, number);
+    let Some(run) = draft.run(kind).cloned() else { return };
+    if draft.reserve_member(name) {
+        let since = draft.inputs.now;
+        let phase =
+            if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
+        build_assignment::roll_back(draft, kind, &run, name, phase);
+        let message = format!("Canceled the pending update of cluster {name}, which the rollout no longer manages");
+        draft.emit_event(EventKind::Normal, "UpdateCanceled", &message);
     }
 }
 
@@ -109,7 +131,8 @@ fn pass(draft: &mut Draft<'_>, member: &VerifiedMember<'_>, result: &GateEvaluat
 fn is_covered_by_others(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) -> bool {
     let number = member.verification.run;
     let run = state.campaign(campaign_of(state, number)).map(|campaign| &campaign.run);
-    let run = run.filter(|run| run.number == number && run.payload.overrides.is_empty());
+    let run =
+        run.filter(|run| run.number == number && run.payload.overrides.is_empty() && run.payload.substitute.is_empty());
     member.health(inputs) == Health::Idle
         && run.is_some_and(|run| member.policies.iter().all(|policy| run.gating.passed_policies.contains(&policy.name)))
 }
@@ -133,8 +156,12 @@ fn deadline(member: &VerifiedMember<'_>, state: &RolloutState, inputs: &Inputs) 
         }
         _ if !inputs.is_reachable(name) || member.health(inputs) != Health::Unhealthy => return None,
         _ if record.run == run.number => progress_deadline(run, name, record, inputs)?,
-        MemberPhase::Applying { since } if !record.awaits_pod_deletion => {
-            since + run.strategy.failure_rules.deadline_millis()
+        // The record of a superseded run is no longer updated, so only the verification knows when the update started.
+        MemberPhase::Applying { .. }
+            if !record.awaits_pod_deletion
+                && matches!(member.verification.phase, VerificationPhase::Started | VerificationPhase::Unready) =>
+        {
+            member.verification.since + run.strategy.failure_rules.deadline_millis()
         }
         _ => return None,
     };

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Dependencies, Millis, Policies};
+use crate::common::format;
+use crate::{Dependencies, Map, Millis, Policies, Problem, ProblemScope};
 
 /// The state of the hub, other than the rollout object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,5 +140,27 @@ impl MemberInfo {
     /// Returns the value of a label, or an empty string if the member does not have it.
     pub(crate) fn label(&self, key: &str) -> &str {
         self.labels.get(key).map_or("", String::as_str)
+    }
+}
+
+impl Problem {
+    /// Returns a copy whose message names the affected `members`.
+    #[must_use]
+    pub fn with_member_names(&self, members: &Map<MemberInfo>) -> Self {
+        if !matches!(self.scope, ProblemScope::Members(_)) {
+            return self.clone();
+        }
+        let affected = members.iter().filter(|(name, info)| self.affects(name, info));
+        let names: Vec<&String> = affected.map(|(name, _)| name).collect();
+        let message = match names.as_slice() {
+            [] => format!("{}; currently affects no clusters", self.message),
+            names => format!("{}; affects {}", self.message, format::list(names)),
+        };
+        Self { message, ..self.clone() }
+    }
+
+    /// Returns whether the problem affects this member.
+    pub(crate) fn affects(&self, member: &str, info: &MemberInfo) -> bool {
+        matches!(&self.scope, ProblemScope::Members(selector) if selector.selects(member, &info.labels))
     }
 }

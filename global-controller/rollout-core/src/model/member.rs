@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, OnConflict, Stability, Verification};
+use crate::{Millis, OnConflict, Stability, Verification, VerificationPhase};
 
 /// The persisted state of one member in a rollout.
 // The flags are independent observations.
@@ -199,6 +199,11 @@ impl MemberRecord {
         self.updated != UpdateStatus::No && (matches!(self.phase, MemberPhase::Applying { .. }) || self.is_unverified())
     }
 
+    /// Returns whether the member has an update that has yet to pass the analysis of a policy.
+    pub(crate) fn is_unverified(&self) -> bool {
+        self.verification.as_ref().is_some_and(|verification| verification.phase != VerificationPhase::Passed)
+    }
+
     /// Returns the member's record for run `number`, if it has one.
     pub(crate) fn in_run(&self, number: i64) -> Option<&Self> {
         [Some(self), self.settled.as_deref()].into_iter().flatten().find(|record| record.run == number)
@@ -209,7 +214,7 @@ impl MemberRecord {
         (self.previous, self.inherited, self.updated) = (None, None, UpdateStatus::No);
         self.replaced_previous = false;
         self.containers.clear();
-        self.verification.take_if(|verification| verification.phase != crate::VerificationPhase::Passed);
+        self.verification.take_if(|verification| verification.phase != VerificationPhase::Passed);
     }
 
     /// Makes the record refer to run `number`. `settled_run` is the last run that succeeded or was rolled back.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{ClusterSelector, Content, Payload};
+use crds::ClusterSelector;
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Problem, Run};
+use crate::{Millis, Problem};
 
 /// A parsed `RolloutPolicy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,11 +71,6 @@ impl Policy {
         self.namespaces.is_empty() || namespaces.any(|name| name.is_empty() || self.namespaces.contains(name))
     }
 
-    /// Returns whether a run changes or prunes an object in the policy's namespaces.
-    pub fn covers_run(&self, run: &Run) -> bool {
-        self.covers(run.affected_namespaces())
-    }
-
     /// Returns the closed period that contains `time`, or else the next one.
     fn period_from(&self, time: Millis) -> Option<&ClosedPeriod> {
         self.closed.get(self.closed.partition_point(|period| period.end <= time))
@@ -110,16 +105,6 @@ impl Policies {
         self.0.is_empty()
     }
 
-    /// Returns the policies that apply when a run updates a member.
-    pub fn matching<'a>(
-        &'a self,
-        run: &'a Run,
-        member: &'a str,
-        labels: &'a BTreeMap<String, String>,
-    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
-        self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))
-    }
-
     /// Returns the policies such that a freeze does not restrict expedited runs before its start or after its end.
     #[must_use]
     pub fn relax_inactive_freezes(&self, now: Millis) -> Self {
@@ -144,24 +129,4 @@ impl Policies {
         };
         self.0.iter().map(trim).collect()
     }
-}
-
-impl Run {
-    /// Returns the namespaces in which the run changes or prunes objects, as in [`namespaces_of`].
-    pub(crate) fn affected_namespaces(&self) -> impl Iterator<Item = &str> {
-        namespaces_of(&self.payload).chain(self.pruned_namespaces.iter().map(String::as_str))
-    }
-}
-
-/// Returns the namespace of each object in a payload. It is empty for a cluster-scoped object and for an object on the
-/// hub that represents the member, because those can affect any namespace.
-pub(crate) fn namespaces_of(payload: &Payload) -> impl Iterator<Item = &str> {
-    let single = match &payload.content {
-        Content::Images(workload) => Some(workload.namespace.as_str()),
-        Content::Fields(_) if payload.is_on_hub() => Some(""),
-        Content::Fields(fields) => Some(fields.object.namespace.as_str()),
-        Content::Manifests(_) => None,
-    };
-    let objects = payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
-    single.into_iter().chain(objects.map(|object| object.namespace.as_str()))
 }

@@ -3,8 +3,6 @@
 use crds::ClusterSelector;
 use serde::{Deserialize, Serialize};
 
-use super::hub::MemberInfo;
-use crate::Map;
 use crate::common::format;
 
 /// A validation error.
@@ -63,26 +61,6 @@ impl Problem {
     pub fn of_artifact(artifact: &crds::Artifact, message: impl AsRef<str>, scope: ProblemScope) -> Self {
         let message = format::truncate_middle(message.as_ref(), 512);
         Self { field: "spec.artifact".to_owned(), value: artifact.to_string(), message, scope }
-    }
-
-    /// Returns a copy whose message names the affected `members`.
-    #[must_use]
-    pub fn with_member_names(&self, members: &Map<MemberInfo>) -> Self {
-        if !matches!(self.scope, ProblemScope::Members(_)) {
-            return self.clone();
-        }
-        let affected = members.iter().filter(|(name, info)| self.affects(name, info));
-        let names: Vec<&String> = affected.map(|(name, _)| name).collect();
-        let message = match names.as_slice() {
-            [] => format!("{}; currently affects no clusters", self.message),
-            names => format!("{}; affects {}", self.message, format::list(names)),
-        };
-        Self { message, ..self.clone() }
-    }
-
-    /// Returns whether the problem affects this member.
-    pub(crate) fn affects(&self, member: &str, info: &MemberInfo) -> bool {
-        matches!(&self.scope, ProblemScope::Members(selector) if selector.selects(member, &info.labels))
     }
 }
 

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use crds::{
-    ClusterSelector, FailureTolerance, IntOrPercent, OnDrift, OnNewRevision, Revision, RollbackMode, RollbackScope,
-};
+use crds::{ClusterSelector, OnDrift, OnNewRevision, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::model::hooks::HookSummary;
-use crate::{Millis, Pipeline, TemplateReferences, strategy_key};
+use crate::{FailureRules, Millis, Pipeline, TemplateReferences, strategy_key};
 
 /// A validated rollout spec. Created only by [`crate::validate`], or deserialized from a record of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,84 +82,6 @@ impl OnConflict {
     #[allow(clippy::trivially_copy_pass_by_ref)] // Serde passes the value by reference.
     pub(crate) fn is_reject(&self) -> bool {
         *self == Self::Reject
-    }
-}
-
-/// What counts as a failure, how many failures are tolerated, and how they are handled.
-///
-/// A run stores the last seen rules, so that a rollback can continue while the object is invalid or being deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct FailureRules {
-    /// The seconds that a member has to become healthy after an assignment, or to finish a rollback. From 1 to 86400.
-    pub progress_deadline_seconds: i64,
-    /// The seconds after which a member that was healthy fails, unless it is only disrupted. From 1 to 86400.
-    #[serde(default = "default_grace_period")]
-    pub unhealthy_grace_period_seconds: i64,
-    /// The seconds for which a member must be continuously healthy to count as healthy. Less than the deadline.
-    #[serde(default)]
-    pub min_ready_seconds: i64,
-    /// With `Strict`, the number of updating members is limited to the remaining failure budget plus one.
-    #[serde(default)]
-    pub tolerance: FailureTolerance,
-    /// The number of members that may be unreachable without putting the run on hold.
-    #[serde(default = "zero_members")]
-    pub max_unreachable: IntOrPercent,
-    /// Whether failed members are rolled back automatically or manually.
-    pub mode: RollbackMode,
-    /// Which members roll back when the run fails.
-    #[serde(default)]
-    pub scope: RollbackScope,
-    /// The maximum number of members rolling back at once.
-    pub rollback_concurrency: IntOrPercent,
-}
-
-/// The rules for a spec that sets none of these fields.
-impl Default for FailureRules {
-    fn default() -> Self {
-        Self {
-            progress_deadline_seconds: 600,
-            unhealthy_grace_period_seconds: default_grace_period(),
-            min_ready_seconds: 0,
-
-            tolerance: FailureTolerance::Soft,
-            max_unreachable: zero_members(),
-            mode: RollbackMode::Automatic,
-            scope: RollbackScope::Fleet,
-            rollback_concurrency: IntOrPercent::Percent(100),
-        }
-    }
-}
-
-fn default_grace_period() -> i64 {
-    60
-}
-
-/// Returns a limit of zero members.
-fn zero_members() -> IntOrPercent {
-    IntOrPercent::Count(0)
-}
-
-impl FailureRules {
-    /// Returns these limits of a strategy with the `spec.rollback` of `other`.
-    pub(crate) fn with_rollback_of(self, other: Self) -> Self {
-        Self { mode: other.mode, scope: other.scope, rollback_concurrency: other.rollback_concurrency, ..self }
-    }
-
-    /// Returns the progress deadline in milliseconds.
-    pub(crate) fn deadline_millis(&self) -> i64 {
-        self.progress_deadline_seconds * 1000
-    }
-
-    /// Returns the seconds after which an unhealthy member's agent rolls back on its own, mirroring the controller.
-    /// `None` with manual rollback.
-    pub(crate) fn rollback_after(&self) -> Option<i64> {
-        (self.mode == RollbackMode::Automatic).then_some(self.progress_deadline_seconds)
-    }
-
-    /// Returns how long a member must be healthy to count as healthy, in milliseconds.
-    pub(crate) fn min_ready_millis(&self) -> i64 {
-        self.min_ready_seconds * 1000
     }
 }
 

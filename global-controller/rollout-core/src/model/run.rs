@@ -91,9 +91,9 @@ pub struct Run {
     /// Whether the run is the catch-up after a rollback of a successful run (rule 57).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub completes_rollback: bool,
-    /// The namespaces that the payload lacks, and in which members may have objects of an earlier revision (rule 73).
+    /// The namespaces in which members may have objects of an earlier revision, which the run may prune (rule 73).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub pruned_namespaces: BTreeSet<String>,
+    pub previous_namespaces: BTreeSet<String>,
     /// Whether the revision is the previous state of every member that the run inherited (rule 51).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reverts_inherited: bool,
@@ -363,7 +363,7 @@ impl Run {
             cordoned_peak: 0,
             restoring: false,
             completes_rollback: false,
-            pruned_namespaces: BTreeSet::new(),
+            previous_namespaces: BTreeSet::new(),
             reverts_inherited: false,
             orphaned_clusters: BTreeMap::new(),
             rollback_check: RollbackCheck::Pending,

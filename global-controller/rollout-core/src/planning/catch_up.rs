@@ -34,7 +34,7 @@ fn accepted_run(state: &RolloutState, latest: &Run, revision: &Revision) -> Opti
         phase: RunPhase::Succeeded,
         changed_members: true,
         completes_rollback: latest.failure.after_success,
-        pruned_namespaces: latest.pruned_namespaces.clone(),
+        previous_namespaces: latest.previous_namespaces.clone(),
         // The latest run failed, so drift is only reported once a member has converged (rule 22).
         strategy: Strategy { on_drift: OnDrift::Report, on_conflict: OnConflict::Reject, ..latest.strategy.clone() },
         ..Run::new(successful_run.number, payload, successful_run.started_at)

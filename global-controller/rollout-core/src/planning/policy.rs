@@ -2,12 +2,11 @@
 //!
 //! [`Inputs::policy_block`] is the only enforcement point. The tally, the waiting reasons, plans and the lint all use it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::Payload;
+use crds::{Content, Payload};
 
-use crate::model::policy::namespaces_of;
 use crate::{DesiredState, Inputs, MemberRecord, Millis, Policies, Policy, RolloutState, Run, RunPhase};
 
 /// Why a policy keeps a run from updating a member.
@@ -123,7 +122,24 @@ impl Inputs {
     }
 }
 
+impl Policy {
+    /// Returns whether a run changes or prunes an object in the policy's namespaces.
+    pub fn covers_run(&self, run: &Run) -> bool {
+        self.covers(run.affected_namespaces())
+    }
+}
+
 impl Policies {
+    /// Returns the policies that apply when a run updates a member.
+    pub fn matching<'a>(
+        &'a self,
+        run: &'a Run,
+        member: &'a str,
+        labels: &'a BTreeMap<String, String>,
+    ) -> impl Iterator<Item = &'a Arc<Policy>> + Clone {
+        self.0.iter().filter(move |policy| policy.selects(member, labels) && policy.covers_run(run))
+    }
+
     /// Returns the policies whose namespaces a current run of a rollout, or its next one, can affect.
     #[must_use]
     pub fn relevant_to(&self, state: &RolloutState, desired: &DesiredState) -> Self {
@@ -146,16 +162,42 @@ impl RolloutState {
         self.history.payloads.get(self.header.accepted_revision.as_ref()?)
     }
 
-    /// Returns [`Run::pruned_namespaces`] for the next run, which has `payload`.
-    pub(crate) fn pruned_namespaces(&self, payload: &Payload, inputs: &Inputs) -> BTreeSet<String> {
+    /// Returns [`Run::previous_namespaces`] for the next run. They include those that its payload keeps, because that
+    /// run may be blocked and never deliver it.
+    pub(crate) fn previous_namespaces(&self, inputs: &Inputs) -> BTreeSet<String> {
         let Some(latest) = self.run() else { return BTreeSet::new() };
         let delivered = Some(&latest.payload).filter(|_| latest.has_assigned && latest.phase != RunPhase::RolledBack);
         let earlier = delivered.into_iter().chain(self.accepted_payload()).filter(|one| one.manifests().is_some());
         // A claim on a dropped object is released once its member has pruned it (rule 7).
         let claimed = inputs.claims.held_by(&self.header.uid).flat_map(|(_, targets)| targets);
         let left =
-            claimed.map(|target| target.namespace.as_str()).filter(|name| latest.pruned_namespaces.contains(*name));
-        let kept: BTreeSet<&str> = namespaces_of(payload).collect();
-        earlier.flat_map(namespaces_of).chain(left).filter(|name| !kept.contains(name)).map(str::to_owned).collect()
+            claimed.map(|target| target.namespace.as_str()).filter(|name| latest.previous_namespaces.contains(*name));
+        earlier.flat_map(namespaces_of).chain(left).map(str::to_owned).collect()
     }
+}
+
+impl Run {
+    /// Returns whether observing a member can start the rollback of a deleted rollout's update (rule 51), which no policy
+    /// blocks.
+    pub(crate) fn may_revert(&self, record: Option<&MemberRecord>) -> bool {
+        self.reverts_inherited && record.is_some_and(|record| record.inherited.is_some())
+    }
+
+    /// Returns the namespaces in which the run changes or prunes objects, as in [`namespaces_of`].
+    pub(crate) fn affected_namespaces(&self) -> impl Iterator<Item = &str> {
+        namespaces_of(&self.payload).chain(self.previous_namespaces.iter().map(String::as_str))
+    }
+}
+
+/// Returns the namespace of each object in a payload. It is empty for a cluster-scoped object and for an object on the
+/// hub that represents the member, because those can affect any namespace.
+fn namespaces_of(payload: &Payload) -> impl Iterator<Item = &str> {
+    let single = match &payload.content {
+        Content::Images(workload) => Some(workload.namespace.as_str()),
+        Content::Fields(_) if payload.is_on_hub() => Some(""),
+        Content::Fields(fields) => Some(fields.object.namespace.as_str()),
+        Content::Manifests(_) => None,
+    };
+    let objects = payload.manifests().into_iter().flat_map(|manifests| manifests.objects.iter());
+    single.into_iter().chain(objects.map(|object| object.namespace.as_str()))
 }

@@ -8,7 +8,7 @@ use crds::{Intent, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus
 
 use crate::{
     Claims, DesiredState, HubInfo, Inputs, Map, MemberInfo, MemberPhase, MemberRecord, Millis, Outage, Policies,
-    ReceivedAlerts, RolloutState, Run, Samples, UpdateStatus,
+    ReceivedAlerts, RolloutState, Run, Samples, UpdateStatus, VerificationPhase,
 };
 
 /// An assignment that a replica is about to send.
@@ -43,9 +43,10 @@ impl Delivery<'_> {
         let name = &self.assignment.member;
         let mut runs = self.state.latest.iter().chain(&self.state.catch_up).map(|campaign| &campaign.run);
         let Some(run) = runs.find(|run| run.number == self.assignment.rollout.run) else {
-            // The namespaces of a superseded run are not known, and nothing waits for its assignments.
+            // The namespaces and the strategy of a superseded run are not known, and nothing waits for its assignments.
             let mut selecting = policies.0.iter().filter(|policy| policy.selects(name, &member.labels));
-            return selecting.any(|policy| policy.problem.is_some() || policy.is_closed_at(now));
+            return selecting
+                .any(|policy| policy.problem.is_some() || !policy.allows_strategy(None) || policy.is_closed_at(now));
         };
         let inputs = Inputs {
             now,
@@ -77,6 +78,31 @@ impl Inputs {
             && self.assignments.get(member).is_some_and(|spec| !has_started(spec, self.reports.get(member), record))
     }
 
+    /// Returns whether an update that a policy must measure may have changed the member.
+    pub(crate) fn has_received_update(&self, member: &str, record: &MemberRecord) -> bool {
+        let Some(verification) = &record.verification else { return false };
+        let report = self.reports.get(member);
+        verification.phase != VerificationPhase::Assigned
+            || match self.assignments.get(member) {
+                Some(spec) if is_recalled(record) => report.is_some_and(|report| has_applied(spec, report)),
+                // The member may also run an earlier update that has not passed.
+                _ if record.updated == UpdateStatus::Yes => true,
+                Some(spec) => spec.intent == Intent::Apply && has_started(spec, report, record),
+                None => false,
+            }
+    }
+
+    /// Returns whether an update that a policy must measure has not reached the member, and cannot reach it now.
+    pub(crate) fn is_undeliverable(&self, state: &RolloutState, member: &str, record: &MemberRecord) -> bool {
+        let mut runs = state.latest.iter().chain(&state.catch_up).map(|campaign| &campaign.run);
+        record.is_unverified()
+            && !self.has_received_update(member, record)
+            && (is_recalled(record)
+                || record.outage == Outage::Withheld
+                || self.is_unreachable(member)
+                || runs.any(|run| self.is_withheld(run, member, record)))
+    }
+
     /// Returns whether a reachable agent keeps retrying an update that a policy now blocks.
     pub(crate) fn needs_recall(&self, run: &Run, member: &str, record: &MemberRecord) -> bool {
         self.is_withheld(run, member, record)
@@ -106,6 +132,12 @@ fn has_started(spec: &RolloutAssignmentSpec, report: Option<&RolloutAssignmentSt
         // After a store loss, the record is rebuilt from the member's own copy.
         _ => record.updated == UpdateStatus::Yes,
     }
+}
+
+/// Returns whether `Observe` has replaced the update that a policy must measure.
+fn is_recalled(record: &MemberRecord) -> bool {
+    record.verification.as_ref().is_some_and(|verification| verification.run == record.run)
+        && !record.phase.is_assigned()
 }
 
 fn has_applied(spec: &RolloutAssignmentSpec, report: &RolloutAssignmentStatus) -> bool {

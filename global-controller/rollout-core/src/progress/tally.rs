@@ -445,7 +445,9 @@ fn apply_policies(
     if inputs.hub.policies.is_empty() || record.is_some_and(|record| !run.phase_of(record).is_pending()) {
         return (category, None);
     }
-    let is_next = matches!(category, MemberCategory::NotRequested | MemberCategory::Observing | MemberCategory::Ready)
+    let is_unobserved = matches!(category, MemberCategory::NotRequested | MemberCategory::Observing);
+    let is_next = category == MemberCategory::Ready
+        || (is_unobserved && !run.may_revert(record))
         || (inputs.is_reachable(name) && record.is_some_and(|record| inputs.is_withheld(run, name, record)));
     let category = match is_next.then(|| inputs.policy_block(run, name, record)).flatten() {
         Some(block) if block.is_hold() => MemberCategory::PolicyHeld,

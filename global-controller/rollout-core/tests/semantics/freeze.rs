@@ -3,6 +3,7 @@
 use crds::{ActionKind, Intent, Phase, ReportOutcome};
 use rollout_core::{Policy, Problem, ProblemScope, Reachability};
 
+use crate::simulation::metrics::canaries;
 use crate::simulation::policies::{closed, freeze, on_label, policy};
 use crate::simulation::{Simulation, Spec, images};
 
@@ -216,4 +217,16 @@ fn rule_77_drift_repair_continues_while_a_new_revision_waits() {
     sim.agents.get_mut("m01").unwrap().live_images = Some(images("manual"));
     sim.settle();
     assert_runs(&sim, &["v2", "v2"]);
+}
+
+#[test]
+fn rule_77_alert_does_not_fail_the_gate_of_a_withheld_update() {
+    let mut sim = canaries(60, "{alerts: {match: {severity: page}}}");
+    sim.run_until_assigned("m1");
+    sim.set_policies([freeze()]);
+    sim.settle();
+    sim.advance(60);
+    sim.fire_alert("1", &[("alertname", "Incident"), ("severity", "page"), ("cluster", "m1")], 1);
+    sim.settle();
+    sim.assert_fleet("Frozen", "v1 v1 v1 v1");
 }

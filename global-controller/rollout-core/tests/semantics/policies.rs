@@ -331,3 +331,29 @@ fn rule_74_plan_predicts_the_start_of_each_stage() {
     assert_eq!(plan.steps.iter().filter(|step| step.earliest_start.is_some()).count(), 1);
     assert!(plan.warnings[0].starts_with("step 1 in stage eu cannot end"), "{:?}", plan.warnings);
 }
+
+#[test]
+fn rule_73_blocked_revision_in_between_does_not_hide_a_pruned_namespace() {
+    let mut sim = one_wave("eu1");
+    sim.edit(|spec| spec.soak_seconds = Some(3600));
+    release_in(&mut sim, &["shop", "pay"]);
+    assert_eq!(sim.applied_members().len(), 1);
+    sim.set_policies([pay_freeze()]);
+    release_in(&mut sim, &["shop", "pay", "web"]);
+    assert_eq!(sim.reason(), "Frozen");
+    release_in(&mut sim, &["shop"]);
+    assert_eq!((sim.reason(), sim.applied_members().len()), ("Frozen", 0), "eu1 prunes its object in pay");
+}
+
+#[test]
+fn rule_73_freeze_does_not_block_a_revert_by_recreation() {
+    for is_frozen in [false, true] {
+        let mut sim = Simulation::with_targets(&["m1", "m2", "m3"], "[{setWeight: 30}, {setWeight: 60, pause: 60}]");
+        sim.settle();
+        assert_eq!(sim.running_tags(), "v2 v2 v1");
+        sim.set_policies(is_frozen.then(freeze));
+        assert!(sim.recreate());
+        sim.release_image("v1");
+        assert_eq!(sim.running_tags(), "v1 v1 v1", "frozen: {is_frozen}");
+    }
+}

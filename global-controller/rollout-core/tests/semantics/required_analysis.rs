@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
-use crds::{ActionKind, Phase, QueryResult, Verdict};
+use crds::{ActionKind, Intent, Phase, QueryResult, ReportOutcome, Verdict};
 use rollout_core::{
     AnalysisTemplate, Policy, Problem, Reachability, RequiredAnalysis, preview, resolve_policy_analysis,
 };
 
 use crate::simulation::metrics::{configured, single_value};
-use crate::simulation::policies::{on_label, policy};
-use crate::simulation::stages::staged;
+use crate::simulation::policies::{closed, freeze, on_label, policy};
+use crate::simulation::stages::{APPROVAL, staged};
 use crate::simulation::{Simulation, Spec};
 
 const METRIC: &str = "policy.prod.slo.errors";
 const QUERY: &str = r#"metrics: [{name: errors, query: 'errors{cluster="{{cluster}}",ns="{{namespace}}"}', condition: 'value < {{args.max}}'}]"#;
 const JOB: &str = "metrics: [{name: errors, job: {spec: {template: {spec: {containers: [{name: test}]}}}}}]";
+const ALERTS: &str = "alerts: {match: {severity: page}}";
+const DAY: i64 = 86_400;
 const WAITING: &str = "PolicyAnalysis";
 const HELD: &str = "PolicyAnalysisInconclusive";
 
@@ -59,6 +61,23 @@ fn halfway() -> Simulation {
     let mut sim = evasive();
     sim.run_for(15);
     sim.assert_fleet(WAITING, "v2 v2 v2");
+    sim
+}
+
+/// Returns a rollout with these steps and no soak, and a policy whose analysis has these fields.
+fn measured(members: &str, steps: &str, fields: &str) -> Simulation {
+    let mut sim = staged(members, &[]);
+    sim.edit(|spec| (spec.stages, spec.soak_seconds, spec.steps) = (None, Some(0), steps.to_owned()));
+    sim.gates = configured();
+    sim.set_policies([requiring(fields)]);
+    sim
+}
+
+/// Returns a rollout in which prod1 has passed the required analysis, and the `Apply` of prod2 is not delivered.
+fn second_member_assigned() -> Simulation {
+    let mut sim = measured("prod1 prod2", "[{setWeight: 50}]", QUERY);
+    sim.run_until_assigned("prod2");
+    assert_eq!(sim.running_tags(), "v2 v1");
     sim
 }
 
@@ -446,4 +465,136 @@ fn rule_76_expedite_needs_every_matching_policy() {
     assert_eq!(sim.phase(), Phase::Succeeded);
     fail(&mut sim);
     after(&mut sim, 5, "Quarantined", "v1 v1 v1");
+}
+
+#[test]
+fn rule_76_superseded_update_gets_its_full_deadline_after_a_closed_window() {
+    let mut sim = staged("dev1 prod1", &[("dev", ""), ("prod", "")]);
+    sim.gates = configured();
+    sim.set_policies([requiring(QUERY)]);
+    sim.run_until_assigned("prod1");
+    sim.set_policies([on_label("env", "prod", closed("night", &[(0, DAY)])), requiring(QUERY)]);
+    sim.settle();
+    sim.set_stages(&[("dev", ""), ("prod", APPROVAL)]);
+    sim.release_image("v3");
+    sim.assert_fleet("Approval", "v3 v1");
+
+    // The window opens, and the agent starts the update that was withheld.
+    sim.advance(DAY);
+    sim.send_report("prod1", ReportOutcome::Progressing);
+    sim.settle();
+    assert_eq!((sim.state.header.quarantine.len(), sim.status.run), (0, 2), "{:?}", sim.run_outcomes());
+}
+
+#[test]
+fn rule_76_update_that_is_superseded_before_its_first_report_is_measured() {
+    let mut sim = measured("prod1", "[{setWeight: 100}]", QUERY);
+    sim.edit(|spec| spec.deadline_seconds = Some(DAY));
+    sim.agents.get_mut("prod1").unwrap().never_healthy = true;
+    sim.run_until_assigned("prod1");
+    sim.edit(|spec| spec.paused = true);
+    sim.release_image("v3");
+    assert_eq!(sim.running_tags(), "v2");
+    sim.stub_metric(METRIC, Some("prod1"), single_value(5.0));
+    sim.advance(600);
+    sim.run_for(30);
+    assert_eq!(sim.running_tags(), "v1", "{}", sim.message());
+}
+
+#[test]
+fn rule_77_deletion_does_not_roll_back_the_fleet_for_a_withheld_update() {
+    let mut sim = second_member_assigned();
+    sim.set_policies([freeze(), requiring(QUERY)]);
+    sim.settle();
+    sim.advance(3600);
+    sim.deleted = true;
+    sim.run_to_completion();
+    assert_eq!(sim.running_tags(), "v2 v1", "prod1 has passed, and prod2 never had the revision");
+}
+
+#[test]
+fn rule_77_deselected_member_does_not_get_its_withheld_update() {
+    let mut sim = second_member_assigned();
+    sim.set_policies([freeze(), requiring(QUERY)]);
+    sim.settle();
+    sim.select_only("prod1");
+    sim.settle();
+    sim.set_policies([requiring(QUERY)]);
+    sim.run_for(40);
+    sim.assert_fleet("done", "v2 v1");
+}
+
+#[test]
+fn rule_77_deselected_member_leaves_after_its_update_was_recalled() {
+    let mut sim = second_member_assigned();
+    sim.send_report("prod2", ReportOutcome::Rejected);
+    sim.set_policies([freeze(), requiring(QUERY)]);
+    sim.settle();
+    assert_eq!(sim.assignments["prod2"].spec.intent, Intent::Observe);
+    sim.select_only("prod1");
+    sim.settle();
+    sim.set_policies([requiring(QUERY)]);
+    sim.run_to_completion();
+    sim.assert_fleet("done", "v2 v1");
+    assert_eq!(sim.assignments.len(), 1);
+}
+
+#[test]
+fn rule_76_deselecting_an_unreachable_member_unblocks_the_run() {
+    let mut sim = second_member_assigned();
+    sim.set_unreachable("prod2");
+    sim.settle();
+    sim.select_only("prod1");
+    sim.run_to_completion();
+    assert!(sim.state.header.accepted_revision.is_some(), "{}", sim.message());
+}
+
+#[test]
+fn rule_77_alert_from_before_the_delivery_does_not_fail_the_required_analysis() {
+    let mut sim = measured("prod1", "[{setWeight: 100}]", ALERTS);
+    sim.run_until_assigned("prod1");
+    sim.set_policies([freeze(), requiring(ALERTS)]);
+    sim.settle();
+    sim.advance(60);
+    sim.fire_alert("1", &[("alertname", "Incident"), ("severity", "page"), ("cluster", "prod1")], 1);
+    sim.advance(3600);
+    sim.settle();
+    sim.assert_fleet("Frozen", "v1");
+    sim.set_policies([requiring(ALERTS)]);
+    sim.run_for(40);
+    sim.assert_fleet("done", "v2");
+}
+
+#[test]
+fn rule_76_member_without_pods_does_not_pass_with_its_own_variables() {
+    let mut sim = measured("prod1 prod2", "[{setWeight: 100}]", QUERY);
+    sim.edit(|spec| {
+        spec.image = Some("v2-${SITE}".to_owned());
+        spec.substitute = Some("{SITE: '{{cluster}}'}".to_owned());
+    });
+    sim.agents.get_mut("prod1").unwrap().desired = 0;
+    sim.run_for(40);
+    assert_eq!(sim.running_tags(), "v2-prod1 v2-prod2");
+    assert_ne!(sim.phase(), Phase::Succeeded, "nothing has measured the image of prod1");
+}
+
+#[test]
+fn rule_77_member_whose_update_was_canceled_is_updated_when_it_is_selected_again() {
+    for is_unreachable in [false, true] {
+        let mut sim = second_member_assigned();
+        sim.edit(|spec| spec.soak_seconds = Some(3600));
+        sim.set_policies([freeze(), requiring(QUERY)]);
+        if is_unreachable {
+            sim.set_unreachable("prod2");
+        }
+        sim.settle();
+        sim.select_only("prod1");
+        sim.settle();
+        sim.edit(|spec| spec.soak_seconds = Some(0));
+        sim.select_only("prod1 prod2");
+        sim.settle();
+        sim.set_reachability("prod2", Reachability::Reachable);
+        sim.set_policies([requiring(QUERY)]);
+        after(&mut sim, 90, "done", "v2 v2");
+    }
 }

@@ -2,11 +2,11 @@
 //! applies here, so the tenant can make any edit.
 
 use crds::ActionKind::{Abort, Approve, Resume, Rollback};
-use rollout_core::Policy;
+use rollout_core::{Impact, Policy, Problem, ProblemScope, member_impact};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::configured;
-use crate::simulation::policies::{on_label, policy};
+use crate::simulation::policies::{freeze, on_label, policy};
 use crate::simulation::stages::APPROVAL;
 use crate::simulation::strategies::{referencing, stages};
 
@@ -16,11 +16,14 @@ const HALF: &str = "steps: [{setWeight: 50, pause: 30s}]";
 const CANARY: &str = "canary: {steps: [{setWeight: 10, pause: 30s}]}";
 const CANARY_APPROVAL: &str = "canary: {steps: [{setWeight: 10, approval: Required}]}";
 
+fn requires_standard() -> Policy {
+    Policy { allowed_strategies: vec!["standard".to_owned()], ..policy("production") }
+}
+
 /// Returns a rollout that references `standard`, which a policy requires for the members named prod.
 fn required(members: &str, strategy: &str) -> Simulation {
     let mut sim = referencing(members, strategy);
-    let prod = Policy { allowed_strategies: vec!["standard".to_owned()], ..policy("production") };
-    sim.set_policies([on_label("env", "prod", prod)]);
+    sim.set_policies([on_label("env", "prod", requires_standard())]);
     sim
 }
 
@@ -337,4 +340,88 @@ fn rule_75_no_sequence_of_edits_replaces_the_approval() {
             assert_eq!(sim.running_images()[2], "shop:v1", "seed {seed}");
         }
     }
+}
+
+#[test]
+fn rule_75_widening_before_the_first_update_does_not_skip_a_stage() {
+    let strategy = stages(&[("dev", "optional: true, soak: 30s"), ("prod", "steps: [{setWeight: 50, pause: 30s}]")]);
+    let mut sim = referencing("dev1 prod1 prod2", &strategy);
+    sim.set_label("prod2", "tier", "gold");
+    sim.set_policies([on_label("tier", "gold", requires_standard())]);
+    let mut honest = sim.clone();
+    honest.select_only("prod1 prod2");
+    honest.assert_ends("StageEmpty", "v1 v1 v1");
+
+    sim.select_only("prod1");
+    sim.edit(|spec| spec.paused = true);
+    sim.settle();
+    sim.select_only("prod1 prod2");
+    sim.settle();
+    sim.edit(|spec| spec.paused = false);
+    sim.run_to_completion();
+    assert_eq!(sim.running_images()[2], "shop:v1", "prod2 was updated without the stage dev");
+}
+
+#[test]
+fn rule_75_run_that_repeats_the_strategy_can_be_rolled_back() {
+    let mut sim = succeeded_on_dev(CANARY);
+    sim.select_only("dev1 prod1");
+    sim.assert_ends("done", "v2 v2");
+    sim.apply_action(Rollback, "v2");
+    assert_eq!(sim.running_images()[1], "shop:v1");
+}
+
+#[test]
+fn rule_77_store_loss_does_not_turn_a_repeated_run_into_a_restoring_one() {
+    let mut sim = required("dev1 prod1 prod2", CANARY);
+    sim.select_only("dev1");
+    sim.assert_ends("done", "v2 v1 v1");
+    sim.select_only("dev1 prod1 prod2");
+    sim.run_until_assigned("prod1");
+    sim.set_policies([freeze(), on_label("env", "prod", requires_standard())]);
+    sim.settle();
+    sim.assert_fleet("Frozen", "v2 v1 v1");
+    sim.lose_and_adopt();
+    sim.resolve_hold(Resume);
+    sim.settle();
+    assert_eq!(sim.running_tags(), "v2 v1 v1", "{}", sim.message());
+}
+
+#[test]
+fn rule_75_widening_while_the_policy_is_unreadable_runs_the_strategy_again() {
+    let mut sim = succeeded_on_dev(CANARY);
+    let problem =
+        Problem { field: "spec".into(), value: String::new(), message: "bad".into(), scope: ProblemScope::Field };
+    // As in `HubPolicy::unreadable`, only the selection is known.
+    sim.set_policies([on_label("env", "prod", Policy { problem: Some(problem), ..policy("production") })]);
+    sim.select_only("dev1 prod1");
+    sim.settle();
+    assert_eq!(sim.running_tags(), "v2 v1");
+    sim.set_policies([on_label("env", "prod", requires_standard())]);
+    sim.settle();
+    sim.assert_fleet("Pause", "v2 v1");
+}
+
+#[test]
+fn rule_77_new_revision_does_not_release_an_update_whose_strategy_is_not_allowed() {
+    let mut sim = Simulation::with_targets(&["prod1"], "[{setWeight: 100}]");
+    sim.run_until_assigned("prod1");
+    sim.set_policies([requires_standard()]);
+    sim.settle();
+    sim.assert_fleet("StrategyNotAllowed", "v1");
+    sim.release_image("v3");
+    sim.assert_fleet("StrategyNotAllowed", "v1");
+}
+
+#[test]
+fn rule_61_cordoning_an_unselected_member_does_not_affect_a_protected_run() {
+    let mut sim = required("prod1 prod2 other1", CANARY);
+    sim.select_only("prod1 prod2");
+    sim.settle();
+    sim.assert_fleet("Pause", "v1 v2 v1");
+    let before = sim.members["other1"].clone();
+    sim.cordon("other1", true);
+    let (inputs, after) = (sim.inputs(), &sim.members["other1"]);
+    let impact = member_impact(&sim.state, &inputs.desired, &inputs.hub.policies, "other1", Some(&before), Some(after));
+    assert_eq!(impact, Impact::None);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crds::ClusterSelector;
+use crds::{ClusterSelector, Intent};
 use rollout_core::{ClosedPeriod, Millis, Policy};
 
 use super::{START, Simulation};
@@ -35,6 +35,26 @@ pub fn on_label(key: &str, value: &str, policy: Policy) -> Policy {
 }
 
 impl Simulation {
+    /// Runs until the member's `Apply` is committed, but not delivered.
+    pub fn run_until_assigned(&mut self, member: &str) {
+        for _ in 0..120 {
+            self.decide();
+            if self.assignments.get(member).is_some_and(|assignment| assignment.spec.intent == Intent::Apply) {
+                return;
+            }
+            self.reconcile_agents();
+            self.run_preflights();
+            self.advance(1);
+            self.measure();
+        }
+        panic!("{member} was not assigned: {}", self.message());
+    }
+
+    /// Returns the image tag of each member, separated by spaces.
+    pub fn running_tags(&self) -> String {
+        self.running_images().join(" ").replace("shop:", "")
+    }
+
     /// Replaces all policies.
     pub fn set_policies(&mut self, policies: impl IntoIterator<Item = Policy>) {
         self.hub.policies = policies.into_iter().map(Arc::new).collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{AUTHOR_ANNOTATION, FREEZE_LABEL, RolloutPolicy};
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
-use rollout_core::{FieldLimit, JsonSize, Millis, Policies, Policy, Problem};
+use rollout_core::{FieldLimit, JsonSize, Millis, Policies, Policy, Problem, ProblemScope};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -166,7 +166,8 @@ impl PolicyIndex {
         references.any(|one| one.template_name == template).then_some(Notification::Policies).into_iter().collect()
     }
 
-    /// Returns whether a policy of the first list still lacks its analysis, so that a decision would ignore it.
+    /// Returns whether a policy of the first list still lacks its analysis, so that a decision would report it as
+    /// unreadable.
     pub(super) fn is_starting(&self) -> bool {
         !self.was_resolved && self.analysis_specs().any(|(name, _)| !self.analyses.contains_key(name))
     }
@@ -181,10 +182,19 @@ impl PolicyIndex {
     }
 
     fn with_analysis(&self, HubPolicy { policy, analysis, .. }: &HubPolicy) -> Arc<Policy> {
-        match analysis.as_ref().and(self.analyses.get(&policy.name)).cloned() {
-            None => Arc::clone(policy),
-            Some(Ok(analysis)) => Arc::new(Policy { analysis: Some(analysis), ..Policy::clone(policy) }),
-            Some(Err(problem)) => Arc::new(Policy { problem: Some(*problem), ..Policy::clone(policy) }),
+        if analysis.is_none() {
+            return Arc::clone(policy);
+        }
+        // Until its analysis is known, a policy blocks updates. Otherwise they would go unmeasured.
+        let unresolved = || Problem {
+            field: "spec.analysis".to_owned(),
+            value: String::new(),
+            message: "the templates are being resolved".to_owned(),
+            scope: ProblemScope::Field,
+        };
+        match self.analyses.get(&policy.name).cloned().unwrap_or_else(|| Err(unresolved().into())) {
+            Ok(analysis) => Arc::new(Policy { analysis: Some(analysis), ..Policy::clone(policy) }),
+            Err(problem) => Arc::new(Policy { problem: Some(*problem), ..Policy::clone(policy) }),
         }
     }
 

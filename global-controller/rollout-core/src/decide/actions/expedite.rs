@@ -53,7 +53,7 @@ fn describe_effect(draft: &Draft<'_>) -> String {
         && let Some(payload) = &rollout.payload
     {
         let run = crate::Run {
-            pruned_namespaces: draft.state.pruned_namespaces(&payload.content, inputs),
+            previous_namespaces: draft.state.previous_namespaces(inputs),
             ..crate::Run::new(0, payload.clone(), 0)
         };
         for name in select_members(rollout, &inputs.members).members {
