@@ -62,7 +62,7 @@ pub(crate) struct FreezeArguments {
     #[arg(short, long, alias = "namespace", value_delimiter = ',', value_parser = parse_dns_label)]
     pub namespaces: Vec<String>,
     /// The reason, which is shown on the dashboard and in the status of waiting rollouts. At most 256 characters
-    #[arg(long, required_unless_present = "list")]
+    #[arg(long, required_unless_present = "list", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub reason: Option<String>,
     /// End the freeze after this time, such as 90m, 12h or 7d
     #[arg(long = "for", value_parser = parse_duration, conflicts_with = "until")]
@@ -314,8 +314,8 @@ Examples:
   # Approve the rollout checkout, but only if it is still at step 2
   kubectl clusterrollout approve checkout --step=2
 
-  # Approve the start of the stage prod
-  kubectl clusterrollout approve checkout --stage=prod --step=0")]
+  # Approve the start of the stage prod for the revision that you reviewed
+  kubectl clusterrollout approve checkout --stage=prod --step=0 --revision=ccaf0e5")]
     Approve {
         /// Name of the rollout
         #[arg(add = ArgValueCandidates::new(rollout_names))]
@@ -327,6 +327,10 @@ Examples:
         /// before a stage
         #[arg(long, value_parser = clap::value_parser!(i32).range(0..=133))]
         step: Option<i32>,
+        /// Only approve if the run has this revision, given by at least its first 7 characters. Without it, a revision that
+        /// has replaced the reviewed one is approved
+        #[arg(long)]
+        revision: Option<String>,
         #[command(flatten)]
         options: OptionalReason,
     },

@@ -88,8 +88,8 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Freeze(options) => commands::freeze::freeze(&hub, &options).await?,
         Command::Unfreeze(options) => commands::freeze::unfreeze(&hub, &options).await?,
         Command::Rebind(rebind_arguments) => rebind::run(&hub, &rebind_arguments).await?,
-        Command::Approve { name, stage, step, options } => {
-            let request = ActionRequest::Approve { stage: stage.as_deref(), step };
+        Command::Approve { name, stage, step, revision, options } => {
+            let request = ActionRequest::Approve { stage: stage.as_deref(), step, revision: revision.as_deref() };
             return action::run(&hub, &name, request, &options.reason, options.wait).await;
         }
         Command::Rollback { name, revision, options } => {

@@ -27,12 +27,14 @@ pub(crate) fn format_duration(seconds: i64) -> String {
     }
 }
 
-/// Parses a duration: an integer followed by `s`, `m`, `h` or `d`.
+/// Parses a duration: integers that are each followed by `d`, `h`, `m` or `s`, such as `1h30m`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid = || format!("invalid duration \"{text}\": use a value such as 90m, 12h or 7d");
     // Validate the format first, because jiff also accepts signs, fractions and more units.
-    let number = text.strip_suffix(['s', 'm', 'h', 'd']).ok_or_else(invalid)?;
-    number.parse::<u64>().map_err(|_| invalid())?;
+    let units = ['s', 'm', 'h', 'd'];
+    for number in text.strip_suffix(units).ok_or_else(invalid)?.split(units) {
+        number.parse::<u64>().map_err(|_| invalid())?;
+    }
     let duration = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     duration.and_then(Duration::try_from).map_err(|_| invalid())
 }
@@ -66,8 +68,9 @@ mod tests {
     fn duration_requires_an_integer_and_a_unit() {
         let seconds = |text: &str| parse_duration(text).map(|duration| duration.as_secs());
         assert_eq!(seconds("90s"), Ok(90));
+        assert_eq!(seconds("1h30m"), Ok(5_400));
         assert_eq!(seconds("7d"), Ok(604_800));
-        for invalid in ["", "7", "d", "-1d", "1.5h", "1w", "999999999999999999d"] {
+        for invalid in ["", "7", "d", "-1d", "1.5h", "1w", "5ms", "999999999999999999d"] {
             assert!(seconds(invalid).is_err_and(|error| error.contains("7d")), "{invalid}");
         }
     }

@@ -96,7 +96,7 @@ async fn check_admission(playground: &Playground) {
     for (command, error) in [
         ("freeze -l env=prd --reason=x", "no cluster matches"),
         ("freeze --all --until=2020-01-01T00:00:00Z --reason=x", "the end must be after"),
-        ("freeze --all --reason=", "with the reason"),
+        ("freeze --all --reason=", "a value is required"),
         ("unfreeze freeze-in-name-only", "no freeze is named"),
         ("unfreeze -l env=qa", "no freeze has exactly"),
     ] {

@@ -13,6 +13,7 @@ use super::bus::Notification;
 use super::hub::policies::{HubPolicy, ResolvedAnalysis};
 use super::hub::syntax_problems;
 use super::incidents::IncidentCause;
+use crate::common::clock;
 
 /// Everything that the resolution of a policy depends on.
 #[derive(Clone, PartialEq)]
@@ -71,7 +72,7 @@ pub(crate) fn preview_policies(
 ) -> Result<Policies, String> {
     let mut index = caches.hub.read().policies.clone();
     if policies.is_empty() && applied.is_empty() {
-        return Ok(index.current().clone());
+        return Ok(index.current().relax_inactive_freezes(clock::now_millis()));
     }
     let parse = |policy: &RolloutPolicy| {
         HubPolicy::parse(&policy.metadata, &serde_json::json!(policy.spec).to_string())
@@ -89,7 +90,7 @@ pub(crate) fn preview_policies(
     });
     let analyses = analyses.collect();
     index.set_analyses(analyses);
-    Ok(index.current().clone())
+    Ok(index.current().relax_inactive_freezes(clock::now_millis()))
 }
 
 /// Returns the policies that have an analysis. Before the templates are listed, all of them would seem to be missing.

@@ -40,6 +40,9 @@ pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, now: Timestamp) 
     if Some(status.observed_generation) != rollout.metadata.generation {
         write_line("Note:", "the controller has not observed the latest spec change yet");
     }
+    if rollout.metadata.deletion_timestamp.is_some() {
+        write_line("Note:", "the rollout is being deleted; a rollback or the analysis of a policy finishes first");
+    }
     match &status.waiting_on {
         Some(waiting) => write_line("Waiting:", &format_waiting(waiting, now)),
         None if status.phase == Some(Phase::Succeeded) => write_line("Waiting:", "<none> (the rollout is complete)"),
@@ -107,7 +110,11 @@ fn next_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutStatus)
     if is_waiting_on("Approval") {
         let description = if status.step == 0 { "Approve the stage" } else { "Approve the step" };
         let stage = if status.stage.is_empty() { String::new() } else { format!(" --stage {}", status.stage) };
-        steps.push((description, format!("kubectl clusterrollout approve {name}{stage} --step {}", status.step)));
+        let revision = status.revision.as_ref().map(|one| format!(" --revision {}", one.short())).unwrap_or_default();
+        steps.push((
+            description,
+            format!("kubectl clusterrollout approve {name}{stage} --step {}{revision}", status.step),
+        ));
     }
     if RETRIABLE_REASONS.iter().any(|reason| is_waiting_on(reason)) || succeeded_with_failures {
         steps.push(("Retry after fixing the cause", retry_command()));
@@ -244,7 +251,7 @@ mod tests {
             "revision c is queued behind b",
             "expedited by alice",
             "rollback window ends in 5m",
-            "approve r --stage prod --step 0",
+            "approve r --stage prod --step 0 --revision b",
             "expedite r --revision c",
             "rollback r --revision a",
         ] {

@@ -23,6 +23,8 @@ pub enum ActionRequest<'a> {
         stage: Option<&'a str>,
         /// The step number within the stage. Step 0 is the stage's `approvalBefore`.
         step: Option<i32>,
+        /// The revision that the user has reviewed, possibly abbreviated.
+        revision: Option<&'a str>,
     },
     /// Aborts the run.
     Abort,
@@ -66,7 +68,17 @@ impl ActionRequest<'_> {
         let desired_revision = Payload::from_spec(&rollout.spec).as_ref().map(Revision::of);
         match self {
             Self::Approve { .. } | Self::Abort | Self::Resume => {
-                status.revision.with_context(|| format!("rollout {name} has no runs yet"))
+                let running = status.revision.with_context(|| format!("rollout {name} has no runs yet"))?;
+                if let Self::Approve { revision: Some(expected), .. } = self {
+                    let prefix = RevisionPrefix::parse(expected)?;
+                    ensure!(
+                        prefix.matches(&running),
+                        "cannot approve revision {prefix}: run {} has revision {}",
+                        status.run,
+                        running.short()
+                    );
+                }
+                Ok(running)
             }
             Self::Rollback { revision } => rollback_revision(&name, &status, revision),
             Self::Expedite { revision } => {
@@ -265,15 +277,24 @@ mod tests {
     #[test]
     fn rule_54_approval_must_match_the_stage_and_step() {
         let status = rollout(&json!({"run": 2, "stage": "prod", "step": 0})).status.unwrap();
-        let is_allowed = |stage, step| ActionRequest::Approve { stage, step }.check_position("r", &status).is_ok();
+        let is_allowed =
+            |stage, step| ActionRequest::Approve { stage, step, revision: None }.check_position("r", &status).is_ok();
         assert!(is_allowed(None, None) && is_allowed(Some("prod"), Some(0)));
         assert!(!is_allowed(Some("qa"), Some(0)) && !is_allowed(Some(""), Some(0)) && !is_allowed(None, Some(1)));
     }
 
     #[test]
+    fn rule_44_approval_must_match_the_reviewed_revision() {
+        let rollout = rollout(&json!({"run": 3, "revision": "bbbbbbbb"}));
+        let approve = |revision| ActionRequest::Approve { stage: None, step: None, revision }.revision(&rollout);
+        assert_eq!(approve(Some("bbbbbbb")).unwrap().as_str(), "bbbbbbbb");
+        assert!(approve(Some("aaaaaaa")).is_err() && approve(Some("")).is_err());
+    }
+
+    #[test]
     fn rule_56_actions_name_the_running_revision() {
         let rollout = rollout(&json!({"run": 2, "revision": "running", "queuedRevision": "queued"}));
-        let approve = ActionRequest::Approve { stage: None, step: None };
+        let approve = ActionRequest::Approve { stage: None, step: None, revision: None };
         for request in [approve, ActionRequest::Abort, ActionRequest::Retry { catch_up: false }] {
             assert_eq!(request.revision(&rollout).unwrap().as_str(), "running");
         }

@@ -156,9 +156,11 @@ async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
                 run_and_step.0
             )
         }
-        Button::Approve => {
-            ActionRequest::Approve { stage: Some(stage.as_deref().unwrap_or_default()), step: Some(step) }
-        }
+        Button::Approve => ActionRequest::Approve {
+            stage: Some(stage.as_deref().unwrap_or_default()),
+            step: Some(step),
+            revision: None,
+        },
         Button::Rollback => ActionRequest::Rollback { revision: revision.as_deref() },
         Button::Abort => ActionRequest::Abort,
         Button::Retry => ActionRequest::Retry { catch_up: false },

@@ -77,7 +77,7 @@ impl QueryRanges {
         let at = |window: u32| self.violation(Timing { now: 1 << 40, window: window.into(), changed: 0 });
         match (at(pause), at(total)) {
             (Some(RangeViolation::TooLong { lookback, .. }), _) => Some(format!(
-                "looks back {lookback}s, more than the {pause}s pause; use [{{{{window}}}}] without offset, or a longer pause or maxPause"
+                "looks back {lookback}s, more than the {pause}s pause; use [{{{{window}}}}] without an offset or an inner range, or a fixed range within a longer pause or maxPause"
             )),
             (Some(violation @ RangeViolation::OnlyBaselines), _) => Some(violation.to_string()),
             (_, Some(RangeViolation::BaselineOverlaps { offset, .. })) => Some(format!(

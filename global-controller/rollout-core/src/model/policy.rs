@@ -105,7 +105,8 @@ impl Policies {
         self.0.is_empty()
     }
 
-    /// Returns the policies such that a freeze does not restrict expedited runs before its start or after its end.
+    /// Returns the policies without the freezes that have ended, and such that a freeze does not restrict expedited runs
+    /// before its start.
     #[must_use]
     pub fn relax_inactive_freezes(&self, now: Millis) -> Self {
         let is_inactive = |policy: &Arc<Policy>| policy.frozen_by.is_some() && !policy.is_closed_at(now);
@@ -113,7 +114,12 @@ impl Policies {
             return self.clone();
         }
         let relax = |policy: &Policy| Arc::new(Policy { allow_expedite: true, ..policy.clone() });
-        self.0.iter().map(|policy| if is_inactive(policy) { relax(policy) } else { Arc::clone(policy) }).collect()
+        let has_effect = |policy: &&Arc<Policy>| !is_inactive(policy) || policy.next_edge(now).is_some();
+        self.0
+            .iter()
+            .filter(has_effect)
+            .map(|policy| if is_inactive(policy) { relax(policy) } else { Arc::clone(policy) })
+            .collect()
     }
 
     /// Returns the policies with only the closed period that a decision at `time` reads, for recording. The others only

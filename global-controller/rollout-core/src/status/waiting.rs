@@ -338,6 +338,8 @@ pub enum WaitingOn {
         steps: usize,
         /// The number of members updated so far.
         members: usize,
+        /// The revision of the run.
+        revision: Revision,
     },
     /// The run is in the soak of a stage.
     Soak {
@@ -408,7 +410,7 @@ impl WaitingOn {
     /// Returns the waiting reason for a step that needs only an approval to continue.
     pub(crate) fn approval(run: &Run, members: usize) -> Self {
         let (step, steps) = (run.step_number(), run.strategy.step_count());
-        Self::Approval { stage: run.stage_name().to_owned(), step, steps, members }
+        Self::Approval { stage: run.stage_name().to_owned(), step, steps, members, revision: run.revision.clone() }
     }
 
     /// Returns the machine-readable reason, as used in conditions and Events.

@@ -24,7 +24,11 @@ fn rule_09_step_waits_for_approval_after_its_pause_and_shows_the_command() {
     sim.settle();
     assert_eq!((sim.reason(), sim.phase()), ("Pause", Phase::Verifying));
     sim.advance(60);
-    let message = "Waiting for approval of step 1 of 2: 1 cluster healthy. To approve, run: kubectl clusterrollout approve checkout --step 1";
+    let revision = sim.status.revision.clone().unwrap();
+    let message = &*format!(
+        "Waiting for approval of step 1 of 2: 1 cluster healthy. To approve, run: kubectl clusterrollout approve checkout --step 1 --revision {}",
+        revision.short()
+    );
     assert_eq!(sim.decide(), [format!("Normal ApprovalRequired: {message}")]);
     assert_eq!((sim.reason(), sim.message().as_str(), sim.phase()), ("Approval", message, Phase::Holding));
     assert_eq!(sim.summary().status.approval, Some(crds::Approval::Required));

@@ -230,3 +230,13 @@ fn rule_77_alert_does_not_fail_the_gate_of_a_withheld_update() {
     sim.settle();
     sim.assert_fleet("Frozen", "v1 v1 v1 v1");
 }
+
+#[test]
+fn rule_77_freeze_that_has_ended_is_not_listed() {
+    let mut sim = Simulation::with_fleet(2, Spec::selecting("[{setWeight: 100}]"));
+    sim.set_policies([Policy { closed: closed("", &[(0, 60)]).closed, ..freeze() }]);
+    sim.settle();
+    assert_eq!(sim.status.policies.len(), 1);
+    wait_a_day(&mut sim);
+    assert_eq!(sim.status.policies, []);
+}

@@ -154,8 +154,13 @@ fn parse_times(window: &DeploymentWindow) -> Result<Times, Problem> {
     let zone = zone.ok_or_else(|| problem("timeZone", name, "must be an IANA time zone, such as Europe/Berlin"))?;
     // Kubernetes and Argo CD also accept a step without a range, such as 0/15.
     let cron = CronParser::builder().seconds(Seconds::Disallowed).sloppy_ranges(true).build().parse(text);
-    let invalid =
-        |error| problem("schedule", text, &format!("must be a cron expression, such as 0 9 * * 1-4 ({error})"));
+    let invalid = |error| {
+        problem(
+            "schedule",
+            text,
+            &format!("must be a cron expression, such as 0 9 * * 1-4, whose ranges do not wrap around ({error})"),
+        )
+    };
     let pattern = cron.map_err(invalid)?.pattern;
     let minutes = (0..24 * 60_u32).filter(|minute| {
         matches!((pattern.hour_match(minute / 60), pattern.minute_match(minute % 60)), (Ok(true), Ok(true)))

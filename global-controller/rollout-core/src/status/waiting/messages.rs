@@ -208,9 +208,11 @@ impl WaitingOn {
             Self::Pause { until, members } => {
                 format!("Step paused until {}: {} healthy", format::time(*until), format::clusters(*members))
             }
-            Self::Approval { stage, step, steps, members } => format_approval(stage, (*step, *steps), *members, rollout),
+            Self::Approval { stage, step, steps, members, revision } => {
+                format!("{} --revision {}", format_approval(stage, (*step, *steps), *members, rollout), revision.short())
+            }
             Self::StageEmpty { stage, policy: Some(policy) } => format!(
-                "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages. Select a cluster of this stage that has the workload and that no other rollout has claimed."
+                "Stage {stage} has no clusters, and RolloutPolicy {policy} requires it before the later stages. Select a cluster of this stage that has the workload and that no other rollout has claimed. If the strategy has approvals, that edit requires the verb approve."
             ),
             Self::StageEmpty { stage, policy: None } => format!(
                 "Stage {stage} has no clusters. A cluster must be selected by the rollout and match no earlier stage. Check the selectors and the labels of the MemberClusters, or set optional: true on the stage."
