@@ -24,13 +24,10 @@ fn rule_09_step_waits_for_approval_after_its_pause_and_shows_the_command() {
     sim.settle();
     assert_eq!((sim.reason(), sim.phase()), ("Pause", Phase::Verifying));
     sim.advance(60);
-    let revision = sim.status.revision.clone().unwrap();
-    let message = &*format!(
-        "Waiting for approval of step 1 of 2: 1 cluster healthy. To approve, run: kubectl clusterrollout approve checkout --step 1 --revision {}",
-        revision.short()
-    );
+    let message = "Waiting for approval of step 1 of 2: 1 cluster healthy. To approve, run: kubectl clusterrollout approve checkout --step 1 --revision v2";
     assert_eq!(sim.decide(), [format!("Normal ApprovalRequired: {message}")]);
-    assert_eq!((sim.reason(), sim.message().as_str(), sim.phase()), ("Approval", message, Phase::Holding));
+    let message = message.replace("v2", sim.status.revision.as_ref().unwrap().short());
+    assert_eq!((sim.reason(), sim.message(), sim.phase()), ("Approval", message, Phase::Holding));
     assert_eq!(sim.summary().status.approval, Some(crds::Approval::Required));
     let stalled = sim.condition("Stalled");
     assert_eq!(stalled.status, Some(false), "waiting for approval is not a fault");
