@@ -230,7 +230,13 @@ spec: {{rollout: {{name: {ROLLOUT}, uid: {uid}}}, run: 1, step: 1, revision: '{r
 async fn authorized_user_approves(playground: &Playground) {
     let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--step", "2"]).await.unwrap();
     assert_fails(&other, &["cannot approve step 2: run 1 is at step 1"]);
-    let stdout = playground.plugin().ok(&["--as", "alice", "approve", ROLLOUT, "--step", "1"]).await.unwrap();
+    let other = playground.plugin().run(&["--as", "alice", "approve", ROLLOUT, "--revision", "0000000"]).await.unwrap();
+    assert_fails(&other, &["cannot approve revision 0000000: run 1 has revision"]);
+    let message = wait_for_reason(playground, ROLLOUT, "Approval").await.waiting_on.unwrap().message;
+    let (_, suggested) = message.rsplit_once("kubectl clusterrollout ").unwrap();
+    assert!(suggested.starts_with("approve checkout --step 1 --revision "), "{message}");
+    let arguments: Vec<_> = ["--as", "alice"].into_iter().chain(suggested.split(' ')).collect();
+    let stdout = playground.plugin().ok(&arguments).await.unwrap();
     assert_eq!(stdout, "approve checkout (run 1, step 1): applied: Step 1 is approved, and the run continues\n");
     wait_for_reason(playground, ROLLOUT, "Soak").await;
     assert_eq!(members_with(playground, V2).await, [EAST, WEST]);

@@ -107,6 +107,7 @@ async fn check_admission(playground: &Playground) {
     for (manifest, error) in [
         (anonymous, "your own username"),
         (signed.replace("ines", "bob"), "your own username"),
+        (signed.replace("Annual audit", "''"), "with the reason"),
         (signed.replace("Deny", "Allow"), "exactly one window"),
         (format!("{signed}  allowedStrategies: [mine]\n"), "exactly one window"),
         (signed.replace("freeze-other", "prod"), "must start with freeze-"),

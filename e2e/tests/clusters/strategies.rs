@@ -112,7 +112,11 @@ async fn plan_reads_the_file(playground: &Playground, strategy: &str, rollout: &
     std::fs::write(&file, format!("{strategy}---\n{rollout}  {analysis}\n")).unwrap();
     let plan = eventually("the controller to know the template", || async {
         let output = playground.plugin().run(&["plan", "-f", file.to_str().unwrap(), "--controller", &url]).await?;
-        Ok(if output.stdout.contains("smoke.orders") { Ok(output.stdout) } else { Err(output.stdout + &output.stderr) })
+        Ok(if output.success && output.stdout.contains("smoke.orders") {
+            Ok(output.stdout)
+        } else {
+            Err(output.stdout + &output.stderr)
+        })
     })
     .await;
     assert_contains_all(&plan, &["RolloutStrategy standard", "smoke.orders", "checkout.shop/health"]);
