@@ -134,11 +134,11 @@ fn plan_waves(
     rollout: &Rollout,
     payload: &Payload,
     members: &[String],
-    pruned: BTreeSet<String>,
+    previous_namespaces: BTreeSet<String>,
     inputs: &Inputs,
 ) -> Vec<Wave> {
     let mut campaign = Campaign::new(new_run(RUN, rollout, payload, &inputs.gates, inputs.now), members.to_vec());
-    campaign.run.previous_namespaces = pruned;
+    campaign.run.previous_namespaces = previous_namespaces;
     let (records, mut waves) = (Map::new(), Vec::new());
     campaign.count_stages(&records, inputs);
     campaign.protect_stages(&records, inputs);

@@ -13,7 +13,6 @@ use super::bus::Notification;
 use super::hub::policies::{HubPolicy, ResolvedAnalysis};
 use super::hub::syntax_problems;
 use super::incidents::IncidentCause;
-use crate::common::clock;
 
 /// Everything that the resolution of a policy depends on.
 #[derive(Clone, PartialEq)]
@@ -72,7 +71,7 @@ pub(crate) fn preview_policies(
 ) -> Result<Policies, String> {
     let mut index = caches.hub.read().policies.clone();
     if policies.is_empty() && applied.is_empty() {
-        return Ok(index.current().relax_inactive_freezes(clock::now_millis()));
+        return Ok(index.current().clone());
     }
     let parse = |policy: &RolloutPolicy| {
         HubPolicy::parse(&policy.metadata, &serde_json::json!(policy.spec).to_string())
@@ -90,7 +89,7 @@ pub(crate) fn preview_policies(
     });
     let analyses = analyses.collect();
     index.set_analyses(analyses);
-    Ok(index.current().relax_inactive_freezes(clock::now_millis()))
+    Ok(index.current().clone())
 }
 
 /// Returns the policies that have an analysis. Before the templates are listed, all of them would seem to be missing.

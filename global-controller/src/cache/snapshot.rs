@@ -118,7 +118,7 @@ impl Caches {
                 scopes,
                 member: hub_member,
                 dependencies,
-                policies: policies.relevant_to(&state, &desired).relax_inactive_freezes(clock::now_millis()),
+                policies: policies.relevant_to(&state, &desired).effective_at(clock::now_millis()),
             },
             recovery: mirror.recovery.map(|recovery| {
                 let (status, is_current) = hub_status(object);

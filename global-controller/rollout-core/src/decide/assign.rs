@@ -134,12 +134,7 @@ fn has_earlier_rollback(draft: &Draft<'_>, run: &Run, name: &str) -> bool {
 fn start_member(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
     let has_failed_in_run = draft.state.members.get(name).is_some_and(|record| record.failed_in == run.number);
     if has_failed_in_run {
-        let phase = if draft.inputs.is_unreachable(name) {
-            MemberPhase::Deferred
-        } else {
-            MemberPhase::RollingBack { since: draft.inputs.now }
-        };
-        build_assignment::roll_back(draft, kind, run, name, phase);
+        build_assignment::roll_back_or_defer(draft, kind, run, name);
     } else if has_observe_assignment(draft, run, name) && !draft.inputs.has_outdated_observation(run, name) {
         // The member was skipped for lacking the workload and now has it. Its report is already available.
         draft.update_record(kind, name, |record| record.phase = MemberPhase::Observing);

@@ -93,6 +93,14 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, na
     push_assignment(draft, spec);
 }
 
+/// Like [`roll_back`], and defers the rollback's deadline if the member is unreachable.
+pub(super) fn roll_back_or_defer(draft: &mut Draft<'_>, kind: CampaignKind, run: &Run, name: &str) {
+    let since = draft.inputs.now;
+    let phase =
+        if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
+    roll_back(draft, kind, run, name, phase);
+}
+
 /// Assigns `Withdraw`, which makes the member forget the rollout regardless of its current assignment.
 pub(super) fn withdraw(draft: &mut Draft<'_>, current: &RolloutAssignmentSpec, retain_snapshot: bool) {
     let (fence, on_drift) = (Fence::default(), OnDrift::default());

@@ -34,8 +34,8 @@ pub(super) fn sync_coverage(
         };
         latest.members.iter().filter(|name| !known.contains(name) && may_be_protected(name)).any(|name| {
             let index = inputs.stage_of(run, name, None);
-            let is_committed = before.run.has_assigned || before.run.stage_index > 0;
-            let has_begun = before.run.step > 0 || (is_committed && before.run.stage().started > 0);
+            let is_past_start = before.run.has_assigned || before.run.stage_index > 0;
+            let has_begun = before.run.step > 0 || (is_past_start && before.run.stage().started > 0);
             run.is_finished() || run.stage_at(index).has_succeeded() || (index == before.run.stage_index && has_begun)
         })
     });

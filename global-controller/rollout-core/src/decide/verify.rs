@@ -94,10 +94,7 @@ pub(super) fn cancel_update(draft: &mut Draft<'_>, name: &str) {
     let kind = campaign_of(&draft.state, number);
     let Some(run) = draft.run(kind).cloned() else { return };
     if draft.reserve_member(name) {
-        let since = draft.inputs.now;
-        let phase =
-            if draft.inputs.is_unreachable(name) { MemberPhase::Deferred } else { MemberPhase::RollingBack { since } };
-        build_assignment::roll_back(draft, kind, &run, name, phase);
+        build_assignment::roll_back_or_defer(draft, kind, &run, name);
         let message = format!("Canceled the pending update of cluster {name}, which the rollout no longer manages");
         draft.emit_event(EventKind::Normal, "UpdateCanceled", &message);
     }

@@ -105,21 +105,21 @@ impl Policies {
         self.0.is_empty()
     }
 
-    /// Returns the policies without the freezes that have ended, and such that a freeze does not restrict expedited runs
-    /// before its start.
+    /// Returns the policies that have an effect from `now` on. A freeze that has ended is omitted, and one that has not
+    /// started allows expedited runs.
     #[must_use]
-    pub fn relax_inactive_freezes(&self, now: Millis) -> Self {
+    pub fn effective_at(&self, now: Millis) -> Self {
         let is_inactive = |policy: &Arc<Policy>| policy.frozen_by.is_some() && !policy.is_closed_at(now);
         if !self.0.iter().any(is_inactive) {
             return self.clone();
         }
-        let relax = |policy: &Policy| Arc::new(Policy { allow_expedite: true, ..policy.clone() });
-        let has_effect = |policy: &&Arc<Policy>| !is_inactive(policy) || policy.next_edge(now).is_some();
-        self.0
-            .iter()
-            .filter(has_effect)
-            .map(|policy| if is_inactive(policy) { relax(policy) } else { Arc::clone(policy) })
-            .collect()
+        let effective = |policy: &Arc<Policy>| {
+            if !is_inactive(policy) {
+                return Some(Arc::clone(policy));
+            }
+            policy.next_edge(now).map(|_| Arc::new(Policy { allow_expedite: true, ..Policy::clone(policy) }))
+        };
+        self.0.iter().filter_map(effective).collect()
     }
 
     /// Returns the policies with only the closed period that a decision at `time` reads, for recording. The others only

@@ -287,7 +287,7 @@ impl RolloutState {
         self.header.verifying || progressing.into_iter().chain(self.run_in_window()).any(has_alert_gate)
     }
 
-    /// Returns whether a member was assigned a rollback in the latest run, although neither of them failed (rule 77).
+    /// Returns whether a member's update was canceled: it has a rollback, but neither the member nor the run failed (rule 77).
     pub(crate) fn was_canceled(&self, name: &str) -> bool {
         self.run().zip(self.members.get(name)).is_some_and(|(run, record)| {
             run.phase_of(record).is_rollback_assigned() && record.failed_in != run.number && !run.is_failed_or_aborted()

@@ -46,9 +46,9 @@ pub fn member_impact(
         _ => Impact::Plan,
     };
     // Members that are not selected determine which stages may be skipped, and which members are canaries (rule 75).
-    let is_reselectable = before.zip(after).is_none_or(|(before, after)| before.labels != after.labels);
+    let changes_selection = before.zip(after).is_none_or(|(before, after)| before.labels != after.labels);
     if impact == Impact::Plan
-        && is_reselectable
+        && changes_selection
         && state.run().is_some_and(|run| run.has_protected_members && run.is_progressing())
     {
         return impact;

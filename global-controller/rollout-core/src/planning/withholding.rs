@@ -51,7 +51,7 @@ impl Delivery<'_> {
         let inputs = Inputs {
             now,
             members: [(name.clone(), member)].into_iter().collect(),
-            hub: HubInfo { policies: policies.relax_inactive_freezes(now), ..HubInfo::default() },
+            hub: HubInfo { policies: policies.effective_at(now), ..HubInfo::default() },
             // The policies do not read the rest for an assigned member.
             desired: DesiredState::Deleted { generation: 0 },
             assignments: Map::new(),

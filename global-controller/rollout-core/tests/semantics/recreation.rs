@@ -13,12 +13,8 @@ const STEPS: &str = "[{setWeight: 30}, {setWeight: 60, pause: 60}]";
 fn in_second_step() -> Simulation {
     let mut sim = Simulation::with_targets(&MEMBERS, STEPS);
     sim.settle();
-    assert_eq!(tags(&sim), "v2 v2 v1");
+    assert_eq!(sim.running_tags(), "v2 v2 v1");
     sim
-}
-
-fn tags(sim: &Simulation) -> String {
-    sim.running_images().join(" ").replace("shop:", "")
 }
 
 fn set_by_hand(sim: &mut Simulation, member: &str, tag: &str) {
@@ -57,7 +53,7 @@ fn rule_51_rollback_of_a_recreated_rollout_restores_the_last_known_good_state() 
             |sim| {
                 sim.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
                 fail(sim);
-                assert_eq!((sim.phase(), tags(sim).as_str()), (Phase::Holding, "bad v2 v1"));
+                assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Holding, "bad v2 v1"));
             },
             |sim| sim.edit(|spec| spec.rollback = None),
             "v1 v1 v1",
@@ -68,7 +64,7 @@ fn rule_51_rollback_of_a_recreated_rollout_restores_the_last_known_good_state() 
                 sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
                 sim.agents.get_mut("m3").unwrap().never_healthy = true;
                 sim.run_to_completion();
-                assert_eq!((sim.phase(), tags(sim).as_str()), (Phase::Failed, "v2 v2 v1"));
+                assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Failed, "v2 v2 v1"));
             },
             |sim| sim.edit(|spec| spec.rollback = None),
             "v1 v1 v1",
@@ -81,7 +77,7 @@ fn rule_51_rollback_of_a_recreated_rollout_restores_the_last_known_good_state() 
                 sim.reconcile_agent("m1");
                 sim.advance(3_600);
                 sim.decide();
-                assert_eq!((sim.reason(), tags(sim).as_str()), ("RollbackIncomplete", "v1 v2 v1"));
+                assert_eq!((sim.reason(), sim.running_tags().as_str()), ("RollbackIncomplete", "v1 v2 v1"));
             },
             |_| {},
             "v1 v1 v1",
@@ -93,7 +89,7 @@ fn rule_51_rollback_of_a_recreated_rollout_restores_the_last_known_good_state() 
         assert!(sim.recreate(), "{case}");
         after(&mut sim);
         fail(&mut sim);
-        assert_eq!((sim.phase(), tags(&sim).as_str()), (Phase::RolledBack, expected), "{case}");
+        assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::RolledBack, expected), "{case}");
         assert!(sim.claims.retained.is_empty(), "{case}");
     }
 }
@@ -107,7 +103,7 @@ fn rule_51_unreachable_member_rolls_back_when_it_reconnects() {
     assert_eq!(sim.state_of("m2"), "Unreachable: Agent unreachable; rollback deferred until it reconnects");
     sim.set_reachability("m2", Reachability::Reachable);
     sim.settle();
-    assert_eq!(tags(&sim), "v1 v1 v1");
+    assert_eq!(sim.running_tags(), "v1 v1 v1");
 }
 
 #[test]
@@ -136,7 +132,7 @@ fn rule_30_member_that_already_ran_the_revision_is_not_reported_as_rolled_back()
     set_by_hand(&mut sim, "m1", "fix");
     sim.edit(|spec| spec.image = Some("bad-2".to_owned()));
     sim.run_to_completion();
-    assert_eq!((sim.phase(), tags(&sim).as_str()), (Phase::RolledBack, "fix v1 v1"));
+    assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::RolledBack, "fix v1 v1"));
 }
 
 #[test]
@@ -146,10 +142,10 @@ fn rule_51_member_that_was_still_catching_up_keeps_its_previous_state() {
     sim.add_member("m03", "prod");
     sim.agents.get_mut("m03").unwrap().never_healthy = true;
     sim.settle();
-    assert_eq!(tags(&sim), "v2 v2 v2");
+    assert_eq!(sim.running_tags(), "v2 v2 v2");
     assert!(sim.recreate());
     fail(&mut sim);
-    assert_eq!((sim.phase(), tags(&sim).as_str()), (Phase::RolledBack, "v2 v2 v1"));
+    assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::RolledBack, "v2 v2 v1"));
 }
 
 #[test]
@@ -170,7 +166,7 @@ fn rule_51_recreation_with_the_previous_state_rolls_back_without_steps() {
         spec.steps = "[{setWeight: 30, approval: Required}]".to_owned();
     });
     sim.settle();
-    assert_eq!((tags(&sim).as_str(), sim.reason()), ("v1 v1 v1", "Approval"));
+    assert_eq!((sim.running_tags().as_str(), sim.reason()), ("v1 v1 v1", "Approval"));
     assert!(sim.state.header.quarantine.is_empty());
 }
 

@@ -278,7 +278,7 @@ impl Simulation {
 
     pub fn inputs(&self) -> Inputs {
         let (desired, mut hub) = (self.desired(), self.hub.facts());
-        hub.policies = hub.policies.relevant_to(&self.state, &desired).relax_inactive_freezes(self.now);
+        hub.policies = hub.policies.relevant_to(&self.state, &desired).effective_at(self.now);
         Inputs {
             batch_size: self.batch_size,
             now: self.now,
@@ -449,6 +449,11 @@ impl Simulation {
     /// Returns the image that each member runs, ordered by member name.
     pub fn running_images(&self) -> Vec<String> {
         self.agents.values().map(|agent| agent.live_images.as_ref().unwrap()["app"].clone()).collect()
+    }
+
+    /// Returns the image tag of each member, separated by spaces.
+    pub fn running_tags(&self) -> String {
+        self.running_images().join(" ").replace("shop:", "")
     }
 
     /// Returns the name, state and message of each cluster that needs attention.

@@ -50,11 +50,6 @@ impl Simulation {
         panic!("{member} was not assigned: {}", self.message());
     }
 
-    /// Returns the image tag of each member, separated by spaces.
-    pub fn running_tags(&self) -> String {
-        self.running_images().join(" ").replace("shop:", "")
-    }
-
     /// Replaces all policies.
     pub fn set_policies(&mut self, policies: impl IntoIterator<Item = Policy>) {
         self.hub.policies = policies.into_iter().map(Arc::new).collect();

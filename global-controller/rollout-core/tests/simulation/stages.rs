@@ -90,7 +90,7 @@ impl Simulation {
     /// Asserts the waiting reason, and the space-separated image tags of the members in the order of their names.
     #[track_caller]
     pub fn assert_fleet(&self, reason: &str, tags: &str) {
-        let running = self.running_images().join(" ").replace("shop:", "");
+        let running = self.running_tags();
         assert_eq!((self.reason(), running.as_str()), (reason, tags), "{}", self.message());
     }
 

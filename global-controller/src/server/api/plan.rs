@@ -358,7 +358,8 @@ fn preview_rollout(
     }
     let mut snapshot = caches.snapshot_with(&uid, Some(&object), &members);
     snapshot.inputs.hub.policies = preview_policies(caches, &policies, templates.iter().map(read_template).collect())
-        .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?;
+        .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?
+        .effective_at(snapshot.inputs.now);
     let response = preview(&snapshot.state, rollout, &snapshot.inputs);
     let gates = back_test_seconds.map(|_| gate_backtests(rollout, &snapshot.inputs, (MAX_MEMBERS, MAX_MEASUREMENTS)));
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
