@@ -2,16 +2,23 @@
 
 CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-# Extra arguments for demo, test and the benchmarks, for example `make demo ARGS="--members 10"`.
+# Extra arguments for the demo and the benchmarks, for example `make demo ARGS="--members 10"`.
 ARGS ?=
+# Runs only the tests whose names contain this text, for example `make test-long FILTER=certificates`.
+FILTER ?=
 # Test targets that `cargo test` skips and that need third-party software.
 THIRD_PARTY_TESTS := --test addons --test flux --test argo_cd --test collector --test inventories --test victoria_metrics
 # The binaries that generate files, or whose --help is documented. They are built with --workspace, so that features
 # are unified as in the tests and no dependency is compiled twice.
 GENERATORS := --bin crdgen --bin api-reference --bin kubectl-clusterrollout --bin global-controller --bin cluster-agent
 
+# Makes rustc's allocator request transparent huge pages, which many Linux kernels provide only on request.
+ifneq ($(wildcard /sys/kernel/mm/transparent_hugepage),)
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
+
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-others test-release verify fix docs screenshots images release bases fuzz deny \
+.PHONY: help demo test test-long test-real test-others test-release verify fix docs screenshots images release bases fuzz deny \
 	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent
 
 help: ## List the targets
@@ -23,14 +30,17 @@ demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
 	$(CARGO) build --workspace --bin demo --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 
-test: ## Run the test suite, including real clusters and a browser (QUICK=1 skips the cluster tests)
-	QUICK='$(QUICK)' scripts/test $(ARGS)
+test: ## Run the main tests, including real API servers and a browser (20 minutes; QUICK=1 skips the cluster tests)
+	QUICK='$(QUICK)' scripts/test $(FILTER)
 
-# FROM_SOURCE builds current versions of Prometheus and Alertmanager instead of using Debian's older packages.
-# The second command tests the oldest Kubernetes version that the charts allow (kubeVersion in Chart.yaml).
+test-long: ## Run the slow tests: large fleets, CA rotation, model checks, random scenarios and fuzzing
+	scripts/test-long $(FILTER)
+
+test-real: ## Install a release on a real kubelet, in a QEMU guest or in DISPOSABLE_CONTEXT, and roll out real containers
+	scripts/test-real $(FILTER)
+
 test-others: ## Run the slow tests against third-party software: Prometheus, VictoriaMetrics, Alertmanager, Flux, Argo CD, add-ons and Kubernetes 1.30
-	FROM_SOURCE=1 $(CARGO) test --workspace --locked --test prometheus --test alertmanager $(THIRD_PARTY_TESTS) $(ARGS)
-	TEST_KUBERNETES_VERSION=1.30 $(CARGO) test --workspace --locked --test clusters -- installation:: teams::
+	THIRD_PARTY_TESTS='$(THIRD_PARTY_TESTS)' scripts/test-others $(FILTER)
 
 test-release: release ## Build a release, install it as the installation guide describes, and run a rollout
 	IMAGES='$(CURDIR)/target/dist' $(CARGO) test --workspace --locked --test from_release -- --nocapture
@@ -39,7 +49,8 @@ test-release: release ## Build a release, install it as the installation guide d
 verify: ## Check formatting, lints, generated files, crate and module dependencies, and rule coverage
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- --deny warnings
-	$(CARGO) clippy --workspace --test clusters --test from_release $(THIRD_PARTY_TESTS) --locked -- --deny warnings
+	$(CARGO) clippy --workspace --test clusters --test properties --test real_node --test from_release \
+		$(THIRD_PARTY_TESTS) --locked -- --deny warnings
 	$(CARGO) build --quiet --locked --workspace $(GENERATORS) --bin release
 	$(TARGET)/debug/crdgen --check deploy/crds
 	scripts/reference --check
@@ -64,11 +75,13 @@ screenshots: ## Regenerate docs/images/run.png (all pages, themes and screen siz
 	cp target/screenshots/run.png docs/images
 
 images: ## Build the controller and agent images in target/images, for docker load or crane push
-	$(CARGO) run --quiet --locked --package release -- images target/images
+	$(CARGO) build --quiet --locked --workspace --bin release
+	$(TARGET)/debug/release images target/images
 
 release: ## Build all release artifacts in target/dist: images, charts, manifests, plugin, SBOM and checksums
 	@rm -rf target/dist
-	$(CARGO) run --quiet --locked --package release -- all target/dist
+	$(CARGO) build --quiet --locked --workspace --bin release
+	$(TARGET)/debug/release all target/dist
 
 bases: ## Regenerate the Kustomize bases deploy/hub and deploy/member, and the generated files in the charts
 	$(CARGO) build --locked --workspace --bin bases

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, docs, fuzz SECONDS=20, test ARGS=--no-fail-fast]
+        target: [verify, docs, test]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-others, test-release, fuzz SECONDS=600, deny]
+        target: [test-long, test-others, test-release, fuzz SECONDS=600, deny]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -32,3 +32,27 @@ jobs:
       - if: matrix.target == 'test-others'
         run: echo "$CONDA/condabin" >>"$GITHUB_PATH"
       - run: make ${{ matrix.target }}
+
+  # Not yet run: `make test-real` has only run on the QEMU guest's cluster, and never on kind.
+  kind:
+    name: make test-real on kind
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache-key: test-real
+      - run: echo "$CONDA/condabin" >>"$GITHUB_PATH"
+      - name: Create a cluster with a registry and a load balancer
+        run: |
+          go install sigs.k8s.io/kind@v0.30.0
+          go install sigs.k8s.io/cloud-provider-kind@v0.7.0
+          kind create cluster --wait 5m
+          docker run --detach --name registry --network kind --publish 127.0.0.1:5000:5000 registry:2
+          echo '[host."http://registry:5000"]' | docker exec --interactive kind-control-plane \
+            install -D /dev/stdin /etc/containerd/certs.d/localhost:5000/hosts.toml
+          cloud-provider-kind >"$RUNNER_TEMP/load-balancer.log" 2>&1 &
+      - run: make test-real DISPOSABLE_CONTEXT=kind-kind REGISTRY=localhost:5000

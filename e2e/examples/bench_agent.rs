@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use e2e::assets::go_module;
+use e2e::assets::published_file;
 use e2e::harness::TestDir;
 use e2e::playground::{Options, Playground, samples};
 use e2e::ports::Port;
@@ -18,11 +18,10 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::sleep;
 
-const PEER: &str = "open-cluster-management.io/ocm@v1.0.0";
-const PEER_CRDS: [&str; 2] = [
-    "manifests/cluster-manager/hub/0000_00_work.open-cluster-management.io_manifestworks.crd.yaml",
-    "manifests/klusterlet/managed/0000_01_work.open-cluster-management.io_appliedmanifestworks.crd.yaml",
-];
+const PEER_VERSION: &str = "v1.0.0";
+const HUB_CRD: &str = "manifests/cluster-manager/hub/0000_00_work.open-cluster-management.io_manifestworks.crd.yaml";
+const MEMBER_CRD: &str =
+    "manifests/klusterlet/managed/0000_01_work.open-cluster-management.io_appliedmanifestworks.crd.yaml";
 const MEMBER: &str = "member-1";
 /// Warm-up time before the measurement starts.
 const WARM_UP: Duration = Duration::from_mins(1);
@@ -41,11 +40,11 @@ spec:
 #[tokio::main]
 async fn main() {
     let dir = TestDir::new("bench-agent").unwrap();
-    let module = go_module(PEER).await.unwrap();
-    let binary = build_peer(&module, dir.path()).await;
+    let peer_crds = [read_crd("manifestworks", HUB_CRD).await, read_crd("appliedmanifestworks", MEMBER_CRD).await];
+    let binary = build_peer(dir.path()).await;
     let playground = Playground::up(Options::new(dir.path(), 1, 1), Progress::stderr()).await.unwrap();
     let (hub, port) = (playground.kubectl(), Port::reserve().unwrap());
-    let peer = start_peer(&playground, &module, &binary, &port).await;
+    let peer = start_peer(&playground, &peer_crds, &binary, &port).await;
     hub.apply_server_side(ROLLOUT).await.unwrap();
     hub.ok(&["wait", "csro/checkout", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=100s"]).await.unwrap();
     hub.ok(&["wait", "-n", MEMBER, "manifestwork/peer", "--for=condition=Applied", "--timeout=100s"]).await.unwrap();
@@ -59,7 +58,7 @@ async fn main() {
     let memory = pids.map(|pid| resident_kibibytes(pid).unwrap() as f64 / 1024.0);
     let millicores =
         [0, 1].map(|index| (seconds(pids[index]) - before[index]) / MEASURE_DURATION.as_secs_f64() * 1000.0);
-    println!("Idle for {}s, compared with the work agent of {PEER}:", MEASURE_DURATION.as_secs());
+    println!("Idle for {}s, compared with the work agent of OCM {PEER_VERSION}:", MEASURE_DURATION.as_secs());
     println!("{:>14} {:>8} {:>8} {:>8}", "", "ours", "peer", "ratio");
     for (metric, [ours, theirs]) in [("resident MiB", memory), ("millicores", millicores)] {
         println!("{metric:>14} {ours:>8.2} {theirs:>8.2} {:>8.2}", ours / theirs);
@@ -67,19 +66,26 @@ async fn main() {
     playground.stop().await;
 }
 
-async fn build_peer(module: &Path, dir: &Path) -> PathBuf {
-    eprintln!("Building the work agent of {PEER} (about 6m on two cores the first time)");
-    let (binary, mut go) = (dir.join("work"), Command::new("go"));
-    go.args(["build", "-mod=readonly", "-o"]).arg(&binary).arg("./cmd/work");
-    assert!(go.env("CGO_ENABLED", "0").current_dir(module).status().await.unwrap().success());
-    binary
+/// Returns a CRD from the peer's repository or `THIRD_PARTY_DIR`.
+async fn read_crd(resource: &str, path: &str) -> String {
+    let url = format!("https://raw.githubusercontent.com/open-cluster-management-io/ocm/{PEER_VERSION}/{path}");
+    let file = published_file(&url, &format!("ocm-{resource}-{PEER_VERSION}.yaml")).await.unwrap();
+    std::fs::read_to_string(file).unwrap()
+}
+
+async fn build_peer(dir: &Path) -> PathBuf {
+    eprintln!("Building the work agent of OCM {PEER_VERSION} (about 6m on two cores the first time)");
+    let mut go = Command::new("go");
+    go.arg("install").arg(format!("open-cluster-management.io/ocm/cmd/work@{PEER_VERSION}"));
+    assert!(go.env("CGO_ENABLED", "0").env("GOBIN", dir).status().await.unwrap().success());
+    dir.join("work")
 }
 
 /// Starts the peer with the arguments that its operator uses for a single replica, and assigns it a Deployment.
-async fn start_peer(playground: &Playground, module: &Path, binary: &Path, port: &Port) -> Process {
+async fn start_peer(playground: &Playground, peer_crds: &[String; 2], binary: &Path, port: &Port) -> Process {
     let (hub, member) = (playground.hub(), playground.member(MEMBER).unwrap());
-    for (plane, file) in [hub, member].into_iter().zip(PEER_CRDS) {
-        plane.kubectl().apply_server_side(&std::fs::read_to_string(module.join(file)).unwrap()).await.unwrap();
+    for (plane, crd) in [hub, member].into_iter().zip(peer_crds) {
+        plane.kubectl().apply_server_side(crd).await.unwrap();
     }
     let objects: Vec<Value> = crds::yaml::documents(&samples::workloads("v1").replace("checkout", "peer")).unwrap();
     let work = json!({

@@ -9,6 +9,7 @@
 mod cache;
 mod golang;
 mod packages;
+mod published;
 mod tool;
 mod version;
 
@@ -19,8 +20,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-pub use golang::go_module;
 pub use packages::conda_package;
+pub use published::{published_chart, published_file};
 pub use tool::Tool;
 
 use crate::process::{Launch, Process, tail};

@@ -1,7 +1,7 @@
 //! Installs, upgrades and rolls back well-known Helm charts with the commands of the guide, and rolls out an artifact
 //! that the Flux CLI pushed.
 //!
-//! The charts come from their Go modules and are not stored in this repository. kwok simulates their pods, and
+//! The charts come from their publishers' Helm repositories or `THIRD_PARTY_DIR`. kwok simulates their pods, and
 //! `docs/guides/helm-and-kustomize.md` lists what that leaves untested. Run with `make test-others`. To print the peak
 //! memory of release binaries: `PROGRAMS=DIR cargo test --workspace --test addons -- kyverno --nocapture`.
 
@@ -11,6 +11,7 @@
 mod common;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crds::{ClusterScopeRollout, Manifest, Phase};
@@ -30,13 +31,14 @@ const RUN_TIMEOUT: Duration = Duration::from_mins(10);
 /// A chart, and what its installation must cover.
 #[derive(Default)]
 struct Chart {
-    /// The name of the rollout, the release and the namespace.
+    /// The name of the chart, the rollout, the release and the namespace.
     name: &'static str,
-    module: &'static str,
-    /// The module versions before and after the upgrade.
+    /// The URL of the publisher's Helm repository.
+    repository: &'static str,
+    /// The chart versions before and after the upgrade.
     versions: [&'static str; 2],
-    /// The path of the chart within the module.
-    path: &'static str,
+    /// The published file's name without `-VERSION.tgz`, if it differs from `name`.
+    file_prefix: Option<&'static str>,
     /// The argument of `--set` to which a workload's image tag is appended.
     set_tag: &'static str,
     /// Additional arguments of `render`.
@@ -50,13 +52,20 @@ struct Chart {
     empty_secret: Option<&'static str>,
 }
 
+impl Chart {
+    /// Returns the path of one version of the packaged chart.
+    async fn pull(&self, version: &str) -> PathBuf {
+        let file_name = format!("{}-{version}.tgz", self.file_prefix.unwrap_or(self.name));
+        e2e::assets::published_chart(self.repository, self.name, version, &file_name).await.unwrap()
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn kyverno() {
     check_chart(Chart {
         name: "kyverno",
-        module: "github.com/kyverno/kyverno",
-        versions: ["v1.13.4", "v1.14.1"],
-        path: "charts/kyverno",
+        repository: "https://kyverno.github.io/kyverno",
+        versions: ["3.3.6", "3.4.1"],
         set_tag: "admissionController.container.image.tag=",
         // Adds a PodDisruptionBudget, whose API version depends on `.Capabilities`.
         arguments: "--set admissionController.replicas=3",
@@ -71,9 +80,8 @@ async fn kyverno() {
 async fn gatekeeper() {
     check_chart(Chart {
         name: "gatekeeper",
-        module: "github.com/open-policy-agent/gatekeeper/v3",
-        versions: ["v3.19.1", "v3.23.1"],
-        path: "charts/gatekeeper",
+        repository: "https://open-policy-agent.github.io/gatekeeper/charts",
+        versions: ["3.19.1", "3.23.0"],
         set_tag: "image.release=",
         // Without the quota controller, a quota rejects all pods. The hook keeps a working image in the broken revision.
         arguments: "--set resourceQuota=false,preInstall.crdRepository.image.repository=openpolicyagent/gatekeeper-crds",
@@ -88,10 +96,8 @@ async fn gatekeeper() {
 async fn ingress_nginx() {
     check_chart(Chart {
         name: "ingress-nginx",
-        module: "k8s.io/ingress-nginx",
-        // The module has no tagged versions, so only the image changes.
-        versions: ["v0.0.0-20240708192948-52c50467d67d"; 2],
-        path: "charts/ingress-nginx",
+        repository: "https://kubernetes.github.io/ingress-nginx",
+        versions: ["4.11.0", "4.11.1"],
         // The chart accepts only semantic versions as the tag, and kwok reads the digest like one.
         set_tag: "controller.image.digest=sha256:",
         // The members have no load balancers.
@@ -107,9 +113,8 @@ async fn ingress_nginx() {
 async fn external_dns() {
     check_chart(Chart {
         name: "external-dns",
-        module: "sigs.k8s.io/external-dns",
-        versions: ["v0.17.0", "v0.18.0"],
-        path: "charts/external-dns",
+        repository: "https://kubernetes-sigs.github.io/external-dns",
+        versions: ["1.16.1", "1.17.0"],
         set_tag: "image.tag=",
         ..Chart::default()
     })
@@ -120,9 +125,8 @@ async fn external_dns() {
 async fn sealed_secrets() {
     check_chart(Chart {
         name: "sealed-secrets",
-        module: "github.com/bitnami-labs/sealed-secrets",
-        versions: ["v0.29.0", "v0.30.0"],
-        path: "helm/sealed-secrets",
+        repository: "https://bitnami.github.io/sealed-secrets",
+        versions: ["2.17.1", "2.17.2"],
         set_tag: "image.tag=",
         ..Chart::default()
     })
@@ -133,9 +137,9 @@ async fn sealed_secrets() {
 async fn node_feature_discovery() {
     check_chart(Chart {
         name: "node-feature-discovery",
-        module: "sigs.k8s.io/node-feature-discovery",
-        versions: ["v0.16.6", "v0.17.3"],
-        path: "deployment/helm/node-feature-discovery",
+        repository: "https://kubernetes-sigs.github.io/node-feature-discovery/charts",
+        versions: ["0.16.6", "0.17.3"],
+        file_prefix: Some("node-feature-discovery-chart"),
         set_tag: "image.tag=",
         arguments: "--create-namespace",
         ..Chart::default()
@@ -167,11 +171,13 @@ async fn artifact_from_flux_cli_is_rolled_out() {
 
 /// Each chart has its own fleet, so that its permissions and its peak memory do not depend on the other charts.
 async fn check_chart(chart: Chart) {
+    let old_chart = chart.pull(chart.versions[0]).await;
+    let new_chart = chart.pull(chart.versions[1]).await;
     let (dir, work) = (TestDir::new(chart.name).unwrap(), TestDir::new("chart-files").unwrap());
     // With Prometheus, the default gate would hold a rollout that measures anything.
     let fleet = start_fleet(Options::new(dir.path(), 2, 1).named(&MEMBERS).with_prometheus()).await;
     label_member(&fleet, CANARY, "env=staging").await;
-    let shell = Shell::with_tools(work.path()).await;
+    let shell = Shell::with_tools(work.path()).await.with_env("OLD", old_chart).with_env("NEW", new_chart);
     render_revisions(&fleet, &shell, &chart).await;
     grant_permissions(&fleet, &shell).await;
     let read = |name| std::fs::read_to_string(work.path().join(name)).unwrap();
@@ -212,12 +218,11 @@ async fn check_chart(chart: Chart) {
 }
 
 /// Writes `old.yaml`, `new.yaml`, and `broken.yaml`, which is the new version with an image that never becomes ready.
+/// The shell's `OLD` and `NEW` variables are the paths of the packaged charts.
 async fn render_revisions(playground: &Playground, shell: &Shell, chart: &Chart) {
-    let Chart { name, module, versions: [old, new], path, set_tag, arguments, .. } = chart;
+    let Chart { name, set_tag, arguments, .. } = chart;
     let push = (!chart.is_inline).then(|| format!("--push {}/{name} --plain-http", playground.registry().url()));
     let render = format!("kubectl clusterrollout render {name} -n {name} {arguments} {}", push.unwrap_or_default());
-    let download = async |version| e2e::assets::go_module(&format!("{module}@{version}")).await.unwrap().join(path);
-    let shell = shell.with_env("OLD", download(old).await).with_env("NEW", download(new).await);
     for commands in [
         format!(r#"{render} --chart "$OLD" --stages env=staging,prod > old.yaml"#),
         format!(r#"cp old.yaml new.yaml; {render} --chart "$NEW" --set {set_tag}v9.0.0 --update new.yaml"#),

@@ -11,13 +11,12 @@ mod common;
 
 use std::time::Instant;
 
-use common::docs::shell_blocks;
+use common::docs::installation_blocks;
 use common::installed::{InstalledFleet, MEMBERS};
 use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
 use e2e::ports::Port;
 use e2e::progress::Progress;
-use e2e::repository;
 
 /// Shell functions that replace the guide's commands that cannot run here verbatim.
 const COMMAND_STUBS: &str = r#"
@@ -40,9 +39,7 @@ async fn installation_guide_leads_from_release_to_first_rollout() {
     let shell =
         fleet.shell().await.with_env("RELEASE", release).with_env("CRANE", crane).with_env("REGISTRY", &address);
     shell.run(r#"mkdir bin target; ln -s "$RELEASE" target/dist"#).await;
-    let guide = std::fs::read_to_string(repository().join("docs/getting-started/installation.md")).unwrap();
-    let (steps, _) = guide.split_once("\n## Installation options\n").unwrap();
-    let commands = shell_blocks(steps).concat().replace("/usr/local/bin", "bin");
+    let commands = installation_blocks().concat();
 
     let started = Instant::now();
     shell.run(&format!("{COMMAND_STUBS}{commands}")).await;

@@ -1,20 +1,19 @@
 //! Adds, changes and removes clusters in third-party inventories on a real API server. An inventory is another tool's
 //! list of clusters, such as Cluster API's, from which members are imported.
 //!
-//! Run with `make test-others`, which downloads the Go modules with the CRDs of two projects. The other CRDs are
-//! transcribed from documentation, because their modules were unavailable.
+//! Run with `make test-others`. The CRDs of Cluster API and Open Cluster Management come from their publishers or
+//! `THIRD_PARTY_DIR`. The other CRDs are transcribed from documentation.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]
 
 #[path = "clusters/common/mod.rs"]
 mod common;
 
-use std::path::PathBuf;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use common::{TIMEOUT, start_fleet, stop_fleet};
 use crds::MemberCluster;
+use e2e::assets::published_file;
 use e2e::harness::{TestDir, wait_for};
 use e2e::playground::{Options, Playground};
 use k8s_openapi::api::core::v1::Secret;
@@ -35,6 +34,8 @@ struct InventoryCluster {
     labels: &'static [(&'static str, &'static str)],
 }
 
+const CLUSTER_API_VERSION: &str = "v1.12.0";
+const OCM_API_VERSION: &str = "v1.3.0";
 const PROVIDER: &str = "rollout.example.com/provider";
 const REGION: &str = "topology.kubernetes.io/region";
 
@@ -50,13 +51,17 @@ fn kubeconfig(token: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_api_and_ocm_inventories_sync_with_upstream_crds() {
+    let cluster_api_url = format!(
+        "https://raw.githubusercontent.com/kubernetes-sigs/cluster-api/{CLUSTER_API_VERSION}/\
+         config/crd/bases/cluster.x-k8s.io_clusters.yaml"
+    );
+    let ocm_url = format!(
+        "https://raw.githubusercontent.com/open-cluster-management-io/api/{OCM_API_VERSION}/\
+         cluster/v1/0000_00_clusters.open-cluster-management.io_managedclusters.crd.yaml"
+    );
     let files = [
-        module("sigs.k8s.io/cluster-api@v1.12.0", "config/crd/bases/cluster.x-k8s.io_clusters.yaml").await,
-        module(
-            "open-cluster-management.io/api@v1.4.0",
-            "cluster/v1/0000_00_clusters.open-cluster-management.io_managedclusters.crd.yaml",
-        )
-        .await,
+        published_file(&cluster_api_url, &format!("cluster-api-clusters-{CLUSTER_API_VERSION}.yaml")).await.unwrap(),
+        published_file(&ocm_url, &format!("ocm-managedclusters-{OCM_API_VERSION}.yaml")).await.unwrap(),
     ];
     let crd_manifests: Vec<String> = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
     let clusters = [
@@ -150,11 +155,6 @@ fn schemaless_crd((group, version): (&str, &str), (kind, plural): (&str, &str), 
         },
     })
     .to_string()
-}
-
-/// Returns the path of a file in a Go module, downloading the module if needed.
-async fn module(module: &str, file: &str) -> PathBuf {
-    e2e::assets::go_module(module).await.unwrap().join(file)
 }
 
 async fn check_add_update_remove(test: &str, crd_manifests: &[String], clusters: &[InventoryCluster]) {

@@ -24,7 +24,7 @@ runs:
         # The tests run pods in user namespaces, which Ubuntu restricts by default.
         sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
         # Same build settings as .ci/run.
-        printf '%s\n' CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false >>"$GITHUB_ENV"
+        echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
     - uses: Swatinem/rust-cache@v2
       with:
         key: ${{ inputs.cache-key }}

@@ -134,7 +134,7 @@ fn source_files(source: &Path) -> Result<Vec<PathBuf>> {
     Ok(source_files)
 }
 
-fn cache_dir() -> Result<PathBuf> {
+pub(super) fn cache_dir() -> Result<PathBuf> {
     let env_path = |key: &str| std::env::var_os(key).filter(|value| !value.is_empty()).map(PathBuf::from);
     let base = env_path("XDG_CACHE_HOME").or_else(|| env_path("HOME").map(|home| home.join(".cache")));
     let base = base.context("cannot locate the tool cache: neither XDG_CACHE_HOME nor HOME is set")?;

@@ -1,7 +1,7 @@
 //! Builds tools from the Go modules in `e2e/tools`.
 
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
@@ -121,17 +121,6 @@ fn linker_flags(module: &Path) -> Result<String> {
     let version_flags = [("gitVersion", format!("v{version}").as_str()), ("gitMajor", major), ("gitMinor", minor)]
         .map(|(name, value)| format!("-X k8s.io/component-base/version.{name}={value}"));
     Ok(format!("-s -w {}", version_flags.join(" ")))
-}
-
-/// Downloads a Go module (`path@version`) if needed and returns its directory.
-pub async fn go_module(module: &str) -> Result<PathBuf> {
-    let mut go = tokio::process::Command::new("go");
-    let output = go.args(["mod", "download", "-json", module]).env("GOTOOLCHAIN", "auto").output().await;
-    let output = output.context("failed to run go")?;
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    anyhow::ensure!(output.status.success(), "{module}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
-    let download: serde_json::Value = serde_json::from_str(&stdout)?;
-    Ok(download["Dir"].as_str().context("go mod download returned no directory")?.into())
 }
 
 #[cfg(test)]

@@ -97,7 +97,7 @@ async fn unpack_conda_forge(package_manager: &str, packages: &[&str], target: &P
     Ok(target.join("unpacked/bin"))
 }
 
-async fn run_command(executable: &str, arguments: &[&str], dir: &Path) -> Result<()> {
+pub(super) async fn run_command(executable: &str, arguments: &[&str], dir: &Path) -> Result<()> {
     let mut command = Command::new(executable);
     command.args(arguments).current_dir(dir).kill_on_drop(true);
     let output = timeout(DEADLINE, command.output()).await.with_context(|| format!("{executable} timed out"))??;

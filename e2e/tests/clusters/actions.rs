@@ -321,6 +321,7 @@ async fn retry(playground: &Playground, reason: &str) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_44_action_is_applied_once_across_leader_crash() {
     shared::REPLICATED.run(async |playground| {
         apply(playground, &manifest(V2, 3600)).await;

@@ -26,6 +26,7 @@ fn member_count() -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn remote_agents_share_members_and_fail_over_despite_hangs() {
     let dir = TestDir::new("agentless-scale").unwrap();
     let playground = start_fleet(Options::new(dir.path(), 1, 1).with_agentless(&[], REMOTE_AGENTS.len())).await;

@@ -150,6 +150,7 @@ async fn push_corrupted(playground: &Playground) -> Artifact {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn bad_artifact_changes_no_member_and_delays_no_other_rollout() {
     shared::TWO.run(async |playground| {
         let archive = async |script: &str| push_archive(playground, script).await;

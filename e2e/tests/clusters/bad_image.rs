@@ -19,6 +19,7 @@ const DEADLINE_SECONDS: i64 = 8;
 type MemberStates = Vec<(String, String, i64)>;
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_12_28_29_bad_image_updates_few_members_and_rolls_all_back() {
     shared::TEN.run(async |playground| {
         ten_percent_step_rolls_back_one_member_in_time(playground).await;

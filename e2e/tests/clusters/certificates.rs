@@ -25,6 +25,7 @@ const RENEWALS: usize = 1_000;
 const LIFETIMES: &str = "certificateSeconds: 20\n      caSeconds: 160";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn renewals_ca_rotation_and_upgrade_do_not_disrupt_rollouts() {
     let mut fleet = InstalledFleet::empty("certificates", &MEMBERS).await;
     fleet.namespace = "elsewhere";

@@ -24,6 +24,7 @@ fn manifest(image: &str, strategy: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_30_to_36_and_40_run_survives_member_payload_and_hub_changes() {
     let dir = TestDir::new("changing").unwrap();
     let playground = start_fleet(Options::new(dir.path(), 6, 1)).await;

@@ -1,7 +1,7 @@
 //! A replica with clock skew gives up leadership, reports not ready, and does not lead again until its clock is
 //! correct.
 
-use crate::common::{V2, apply, controllers, eventually, members_with, rollout, shared, wait_for_phase};
+use crate::common::{V2, apply, controllers, eventually, rollout, shared, wait_for_phase};
 use crds::Phase;
 use e2e::disk;
 use e2e::playground::Playground;
@@ -10,15 +10,15 @@ const STRATEGY: &str = "{canary: {steps: [{setWeight: 50, pause: 1}], soakSecond
 
 #[test]
 fn rule_39_replica_with_clock_skew_does_not_lead() {
-    shared::REPLICATED.run(async |playground| {
+    shared::FAKES.run(async |playground| {
         let clock = playground.fault_file().with_extension("clock");
         let skewed = controllers::leader(playground).await;
         disk::write_atomically(&clock, format!("{skewed} 5000")).unwrap();
         let second = wait_for_other_leader(playground, &[&skewed]).await;
         wait_for_offset(playground, &skewed, |millis| (-5_500..=-4_500).contains(&millis)).await;
-        apply(playground, &rollout("checkout", "clusterSelector: {matchLabels: {env: prod}}", V2, STRATEGY)).await;
-        wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-        assert_eq!(members_with(playground, V2).await.len(), 2);
+        apply(playground, &rollout("skewed", "clusterSelector: {matchLabels: {env: prod}}", V2, STRATEGY)).await;
+        wait_for_phase(playground, "skewed", Phase::Succeeded).await;
+        assert_eq!(playground.fakes().ledger().count("skewed", "v2"), 2);
 
         playground.stop_part(&second).await.unwrap();
         let third = wait_for_other_leader(playground, &[&skewed, &second]).await;

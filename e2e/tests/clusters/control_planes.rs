@@ -19,6 +19,7 @@ use nix::unistd::Pid;
 const DEADLINE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn all_workload_kinds_roll_out_unless_never_ready() {
     let dir = TestDir::new("workloads").unwrap();
     let cluster = cluster(&dir, "member-1", Role::Member { nodes: 2 }).await;
@@ -50,6 +51,7 @@ async fn all_workload_kinds_roll_out_unless_never_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn restarted_part_keeps_its_port_and_data() {
     let dir = TestDir::new("restart").unwrap();
     let cluster = cluster(&dir, "hub", Role::Hub).await;
@@ -69,6 +71,7 @@ async fn restarted_part_keeps_its_port_and_data() {
 }
 
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn no_process_survives_sigkill_of_parent() {
     let _reservation = capacity::reserve(1).await;
     let dir = TestDir::new("kill").unwrap();
@@ -79,6 +82,7 @@ async fn no_process_survives_sigkill_of_parent() {
 }
 
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn no_process_survives_panic_of_parent() {
     let _reservation = capacity::reserve(1).await;
     let dir = TestDir::new("panic").unwrap();
@@ -88,6 +92,7 @@ async fn no_process_survives_panic_of_parent() {
 }
 
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn no_process_survives_ctrl_c() {
     let _reservation = capacity::reserve(1).await;
     let dir = TestDir::new("interrupt").unwrap();

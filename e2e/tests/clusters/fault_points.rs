@@ -24,6 +24,7 @@ struct RunResult {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn leader_crash_at_any_stage_does_not_change_result() {
     let dir = TestDir::new("faults").unwrap();
     let options = Options::new(dir.path().join("playground"), 3, 3);

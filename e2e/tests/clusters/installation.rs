@@ -12,6 +12,7 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::Value;
 
 use crate::common::installed::{InstalledFleet, MEMBERS, SimulatedAgent, send_certificate_request};
+use crate::common::local_dashboard::LocalDashboard;
 use crate::common::{V1, V2, V3, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,23 +90,19 @@ async fn metrics_require_permission(fleet: &InstalledFleet) {
 }
 
 async fn local_dashboard_acts_as_current_user(fleet: &InstalledFleet) {
-    let (_command, address) = fleet.plugin.start(&["dashboard"]).await.unwrap();
-    let http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap();
-    let opened = http.get(&address).send().await.unwrap();
-    let cookie = opened.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
-    let page = address.split("/open/").next().unwrap();
+    let dashboard = LocalDashboard::open(&fleet.plugin).await;
+    let LocalDashboard { http, url, cookie, .. } = &dashboard;
     // Other local users and other web pages do not have the cookie.
-    let anonymous = http.get(format!("{page}/api/v1/rollouts")).send().await.unwrap();
+    let anonymous = http.get(format!("{url}/api/v1/rollouts")).send().await.unwrap();
     assert_eq!(anonymous.status(), 403);
-    let get = |path: &str| http.get(format!("{page}{path}")).header("cookie", &cookie).send();
-    assert!(get("/").await.unwrap().text().await.unwrap().contains("<title>ClusterRollout</title>"));
-    assert!(get("/api/v1/rollouts").await.unwrap().text().await.unwrap().contains("\"first\""));
-    assert_eq!(get("/api/v1/me").await.unwrap().text().await.unwrap(), r#"{"user":"admin"}"#);
-    let mut events = get("/api/v1/rollouts?watch=true").await.unwrap();
+    assert!(dashboard.get("/").await.unwrap().text().await.unwrap().contains("<title>ClusterRollout</title>"));
+    assert!(dashboard.get("/api/v1/rollouts").await.unwrap().text().await.unwrap().contains("\"first\""));
+    assert_eq!(dashboard.get("/api/v1/me").await.unwrap().text().await.unwrap(), r#"{"user":"admin"}"#);
+    let mut events = dashboard.get("/api/v1/rollouts?watch=true").await.unwrap();
     assert!(events.chunk().await.unwrap().is_some(), "the event stream is proxied too");
     for (button, paused) in [("Pause", "true"), ("Continue", "false")] {
         let body = serde_json::json!({"rollout": "first", "button": button, "run": 1, "step": 2});
-        let action = http.post(format!("{page}/api/v1/actions")).header("cookie", &cookie).json(&body);
+        let action = http.post(format!("{url}/api/v1/actions")).header("cookie", cookie).json(&body);
         let forged = action.try_clone().unwrap().send().await.unwrap();
         assert_eq!(forged.status(), 403, "a cross-origin page cannot send the header");
         assert!(action.header("x-rollout-page", "1").send().await.unwrap().status().is_success());

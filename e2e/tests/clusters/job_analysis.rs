@@ -311,6 +311,7 @@ fn pod_template(case: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_68_member_without_jobs_holds_before_any_change() {
     shared::TWO.run(async |playground| {
         let scenario = Scenario::new(playground, EAST, "job-disabled").await;
@@ -319,6 +320,7 @@ fn rule_68_member_without_jobs_holds_before_any_change() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_68_job_uses_the_namespace_and_account_that_its_revision_creates() {
     shared::ONE.run(async |playground| {
         let manifest = |extra: &str| {

@@ -82,6 +82,7 @@ async fn in_agent_namespace(playground: &Playground, member: &str, arguments: &[
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn large_artifact_is_installed_upgraded_repaired_and_rolled_back() {
     let dir = TestDir::new("large-payloads").unwrap();
     let rules = json!([{"apiGroups": ["", "apps"], "resources": ["configmaps", "deployments"]}]);

@@ -1,6 +1,8 @@
 //! Tests on real control planes, run concurrently up to the machine's capacity. They form one binary, because each
 //! separate test binary would add a minute of build time.
 //!
+//! `make test` runs the tests without `#[ignore]`, and `make test-long` the others. See `CONTRIBUTING.md`.
+//!
 //! Tests named `rule_NN_…` verify the numbered rules in `docs/development/rules.md`.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]

@@ -38,6 +38,7 @@ pub(crate) fn deeply_nested_payload() -> String {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn bad_input_from_one_user_or_member_affects_no_others() {
     shared::REPLICATED.run(async |playground| {
         let pids = pids(playground);

@@ -100,6 +100,7 @@ async fn expect_phase(playground: &Playground, (name, run): (&str, i64), revisio
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn real_world_manifests_roll_out_and_back() {
     let dir = TestDir::new("manifest-edge-cases").unwrap();
     let rbac_rules = json!([

@@ -11,6 +11,7 @@ const DEADLINE: Duration = Duration::from_mins(1);
 const WINDOW: &str = "4s";
 
 #[test]
+#[ignore = "make test-long"]
 fn success_ratio_follows_running_image() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let state = playground.state();

@@ -19,16 +19,17 @@ use serde_json::{Value, json};
 
 use crate::common::browser::Browser;
 use crate::common::{
-    EAST, V2, WEST, apply, assert_contains_all, controllers, eventually, label_member, rollout, shared,
-    wait_for_approval, wait_for_phase,
+    V2, apply, assert_contains_all, controllers, eventually, rollout, shared, wait_for_approval, wait_for_phase,
 };
 
 const NAME: &str = "notified";
+const STAGING: &str = "fake-0001";
+const PROD: &str = "fake-0002";
 const KEY: [u8; 32] = [7; 32];
 const STRATEGY: &str = "
     stages:
-    - {name: staging, clusterSelector: {matchLabels: {ring: staging}}, soak: 1s}
-    - {name: prod, clusterSelector: {matchLabels: {ring: prod}}, approvalBefore: Required, soak: 1s}";
+    - {name: staging, clusterSelector: {matchLabels: {env: staging}}, soak: 1s}
+    - {name: prod, clusterSelector: {matchLabels: {env: prod}}, approvalBefore: Required, soak: 1s}";
 
 /// An HTTP server with one path per receiver.
 #[derive(Default)]
@@ -124,13 +125,11 @@ async fn wait_until_delivered(playground: &Playground, receiver: &str) {
 
 #[test]
 fn rule_71_receivers_get_their_events_in_order_across_a_leader_crash() {
-    shared::REPLICATED.run(async |playground| {
+    shared::FAKES.run(async |playground| {
         let receivers = configure(playground).await;
-        label_member(playground, EAST, "ring=staging").await;
-        label_member(playground, WEST, "ring=prod").await;
-        apply(playground, &rollout(NAME, &format!("targetClusters: [{EAST}, absent]"), V2, STRATEGY)).await;
+        apply(playground, &rollout(NAME, &format!("targetClusters: [{STAGING}, absent]"), V2, STRATEGY)).await;
         receivers.wait_for("hanging", "TargetMissing").await;
-        apply(playground, &rollout(NAME, &format!("targetClusters: [{EAST}, {WEST}]"), V2, STRATEGY)).await;
+        apply(playground, &rollout(NAME, &format!("targetClusters: [{STAGING}, {PROD}]"), V2, STRATEGY)).await;
         wait_for_approval(playground, NAME, "prod", 0).await;
         receivers.wait_for("audit", "ApprovalNeeded").await;
         assert_eq!(receivers.wait_for("hanging", "TargetMissing").await.len(), 1, "later notifications wait");
@@ -162,7 +161,6 @@ fn rule_71_receivers_get_their_events_in_order_across_a_leader_crash() {
         wait_until_delivered(playground, "hanging").await;
         assert_eq!(receivers.bodies("payments"), [Value::Null; 0]);
         open_links(field("url")[3], field("url")[6]).await;
-        label_member(playground, "--all", "ring-").await;
     });
 }
 
@@ -171,7 +169,7 @@ async fn open_links(rollout_url: &str, run_url: &str) {
     let browser = Browser::open(dir.path()).await;
     browser.page.goto(rollout_url).await.unwrap();
     let shows_rollout =
-        format!("return document.body.dataset.page === 'rollout' && document.body.innerText.includes('{EAST}');");
+        format!("return document.body.dataset.page === 'rollout' && document.body.innerText.includes('{STAGING}');");
     browser.wait_until("the rollout", &shows_rollout).await;
     browser.page.goto(run_url).await.unwrap();
     browser.wait_until("the run", "return document.getElementById('run').dataset.outcome === 'RolledBack';").await;

@@ -51,6 +51,7 @@ async fn store_survives_scaling_volume_loss_and_upgrade_during_rollouts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn fleet_survives_ca_compromise_and_hub_replacement_with_history() {
     let (mut fleet, shell) = install("new-hub", &[MEMBER, AGENTLESS_MEMBER]).await;
     deleted_ca_secret_is_written_back(&fleet).await;

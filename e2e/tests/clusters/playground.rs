@@ -22,6 +22,7 @@ use nix::unistd::Pid;
 const DEADLINE: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn state_tracks_stopped_and_restarted_parts() {
     let dir = TestDir::new("playground").unwrap();
     let lines = Arc::new(Mutex::new(Vec::new()));
@@ -130,6 +131,7 @@ async fn container_over_its_memory_limit_is_killed(playground: &Playground) {
 /// Runs the demo as a user would. It exits with 0 only if the good image reached every member and the bad ones were
 /// rolled back.
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn demo_succeeds_and_leaves_no_processes() {
     let _reservation = capacity::reserve(3).await;
     let dir = TestDir::new("demo").unwrap();

@@ -61,6 +61,7 @@ async fn rejected_member_query_holds(playground: &Playground) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_26_unreachable_source_holds_only_where_the_workload_is_healthy() {
     shared::TWO.run(async |playground| {
         let sources = json!([{"name": "central", "address": "http://127.0.0.1:1", "retries": 0}]);

@@ -93,6 +93,7 @@ async fn handle_query(State(proxy): State<Proxy>, body: Bytes) -> Response {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_27_prometheus_faults_hold_gate_and_recover() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let upstream = playground.prometheus().unwrap().url().to_owned();

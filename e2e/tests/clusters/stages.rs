@@ -31,6 +31,7 @@ fn stage_phases(status: &ClusterScopeRolloutStatus) -> Vec<StagePhase> {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_54_55_failed_stage_rolls_back_changing_fleet_after_leader_crash() {
     shared::TEN.run(async |playground| {
         let before = checkout_states(playground).await;

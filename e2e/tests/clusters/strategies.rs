@@ -7,8 +7,8 @@ use e2e::repository;
 use futures::future::join_all;
 
 use crate::common::{
-    EAST, V2, WEST, apply, assert_contains_all, assert_fails, assert_wait_exits, controllers, eventually, label_member,
-    members_with, shared, wait_for_approval, wait_for_reason, wait_for_run, wait_for_status,
+    apply, assert_contains_all, assert_fails, assert_wait_exits, controllers, eventually, shared, wait_for_approval,
+    wait_for_reason, wait_for_run, wait_for_status,
 };
 
 const NAME: &str = "governed";
@@ -41,14 +41,13 @@ async fn deploy(playground: &Playground, manifest: &str) {
 
 #[test]
 fn rule_72_75_tenant_reaches_production_only_through_the_required_strategy() {
-    shared::THREE.run(async |playground| {
+    shared::FAKES.run(async |playground| {
         let example = read_example("required-strategy.yaml")
             .replace("soak: 1h", "soak: 1s")
             .replace("metadata: {name: checkout}", &format!("metadata: {{name: {NAME}, labels: {{env: staging}}}}"));
         let [strategy, policy, rollout] = example.split("---\n").collect::<Vec<_>>()[..] else { panic!("{example}") };
         let roles = read_example("rbac.yaml").replace("deploy, approve, abort, retry, resume", "deploy");
         let inline = rollout.replace(REFERENCE, &format!("rolloutStrategy: {AT_ONCE}"));
-        label_member(playground, EAST, "env=staging").await;
         apply(playground, &[policy, &object("RolloutStrategy", "fast", AT_ONCE), &roles].join("---\n")).await;
         tokio::join!(
             schema_requires_one_strategy(playground, rollout),
@@ -78,15 +77,14 @@ fn rule_72_75_tenant_reaches_production_only_through_the_required_strategy() {
             status.strategy.as_ref().is_some_and(|pinned| pinned.outdated)
         })
         .await;
-        assert_eq!(members_with(playground, V2).await, [EAST]);
+        assert_eq!(playground.fakes().ledger().count(NAME, "v2"), 1);
         playground.plugin().ok(&["approve", NAME, "--stage", "prod"]).await.unwrap();
         wait_for_run(playground, NAME, 3, Phase::Succeeded).await;
-        assert_eq!(members_with(playground, V2).await.len(), 3);
+        assert_eq!(playground.fakes().ledger().count(NAME, "v2"), 3);
         let url = controllers::dashboard_url(playground);
         let history = playground.plugin().ok(&["history", NAME, "--controller", &url]).await.unwrap();
         assert_contains_all(&history, &["STRATEGY", "standard", "fast"]);
         playground.kubectl().ok_with_input(&["delete", "-f", "-"], &roles).await.unwrap();
-        label_member(playground, EAST, "env=prod").await;
     });
 }
 
@@ -134,7 +132,7 @@ async fn tenant_cannot_remove_the_approval(playground: &Playground, rollout: &st
         ("create -f -", &object("RolloutPolicy", "mine", "{}"), "cannot create resource"),
         ("delete rolloutpolicy production", "", "cannot delete resource"),
         ("apply -f -", &object("RolloutAnalysisTemplate", "smoke", "{}"), "cannot patch resource"),
-        (&format!("label membercluster {WEST} env=staging --overwrite"), "", "Forbidden"),
+        ("label membercluster fake-0002 env=staging --overwrite", "", "Forbidden"),
     ];
     join_all(attempts.map(async |(arguments, input, expected)| {
         assert_fails(&as_tenant(playground, arguments, input).await, &[expected]);

@@ -10,6 +10,7 @@ use e2e::harness::{CHECKOUT, Sample, Sampler};
 const PAUSE: Duration = Duration::from_secs(6);
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_09_steps_update_one_then_five_then_ten_members() {
     shared::TEN.run(async |playground| {
     assert_eq!(members_with(playground, V1).await.len(), 10);

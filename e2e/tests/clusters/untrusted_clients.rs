@@ -16,6 +16,7 @@ const OTHER: &str = "prod-us-west";
 const NOISY: &str = "prod-ap-south";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn routes_enforce_access_and_withstand_flood() {
     let dir = TestDir::new("untrusted-clients").unwrap();
     let playground = start_fleet(Options { issuer: true, ..Options::new(dir.path(), 1, 3).named(&[MEMBER]) }).await;

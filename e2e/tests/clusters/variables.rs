@@ -92,6 +92,7 @@ fn rule_66_manifests_get_the_values_of_each_member() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_66_artifact_gets_the_values_of_each_member() {
     shared::TWO.run(async |playground| {
         let apply_artifact = async |name: &str| {

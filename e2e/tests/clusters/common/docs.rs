@@ -24,6 +24,14 @@ pub fn operations_blocks(page: &str, heading: &str) -> Vec<String> {
     found.into_iter().map(str::to_owned).collect()
 }
 
+/// Returns the `sh` code blocks of the installation guide, from `make release` to the first rollout. They install the
+/// plugin into `bin` in the current directory.
+pub fn installation_blocks() -> Vec<String> {
+    let guide = std::fs::read_to_string(e2e::repository().join("docs/getting-started/installation.md")).unwrap();
+    let (steps, _) = guide.split_once("\n## Installation options\n").unwrap();
+    shell_blocks(steps).into_iter().map(|block| block.replace("/usr/local/bin", "bin")).collect()
+}
+
 /// A shell environment like that of a reader of the docs.
 #[derive(Clone)]
 pub struct Shell {

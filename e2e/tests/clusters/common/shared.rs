@@ -53,6 +53,10 @@ pub static REPLICATED: SharedFleet = SharedFleet::new("replicated", |dir| {
     ..Options::new(dir, 2, 3).named(&[EAST, WEST]).without_webhook(&[WEST]).with_manifests("shop", json!([{"apiGroups": [""], "resources": ["configmaps"]}, {"apiGroups": ["apps"], "resources": ["deployments"]}]))
 }
 });
+/// Three fake members and three controllers with fault injection, for tests of the hub alone. The first fake has the label
+/// `env: staging`, and the others `env: prod`. Fakes are not reset, so each test needs its own rollout name.
+pub static FAKES: SharedFleet =
+    SharedFleet::new("fakes", |dir| Options { fakes: 3, faults: true, ..Options::new(dir, 0, 3) });
 /// Two numbered members and Prometheus.
 pub static TWO_WITH_PROMETHEUS: SharedFleet =
     SharedFleet::new("measured-two", |dir| Options::new(dir, 2, 1).with_prometheus());

@@ -60,8 +60,10 @@ impl Baseline {
             .await
             .unwrap();
         join_all(playground.member_names().iter().map(|member| restore_member(playground, member))).await;
-        for workload in [CHECKOUT, LEDGER, EDGE] {
-            wait_for_rolled_out(playground, None, workload).await;
+        if !playground.member_names().is_empty() {
+            for workload in [CHECKOUT, LEDGER, EDGE] {
+                wait_for_rolled_out(playground, None, workload).await;
+            }
         }
         let events: Api<Event> = Api::default_namespaced(playground.hub().client().await.unwrap());
         events.delete_collection(&DeleteParams::default(), &ListParams::default()).await.unwrap();

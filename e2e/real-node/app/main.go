@@ -1,0 +1,114 @@
+// The sample application of `make test-real`. It serves requests on port 8080, counts them, and misbehaves as its flags
+// say. A test makes a bad release by pushing a tag whose default arguments are such flags.
+package main
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"math/rand"
+	"net/http"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+)
+
+var (
+	errorRatio = flag.Float64("error-ratio", 0, "fail this share of requests, from 0 to 1, in a seeded random order")
+	exitCode   = flag.Int("exit-code", -1, "exit with this code after --exit-after; -1 keeps running")
+	exitAfter  = flag.Duration("exit-after", 0, "time to serve requests before --exit-code applies")
+	allocate   = flag.Int("allocate-mib", 0, "use this much memory at startup")
+	unready    = flag.Bool("unready", false, "fail /ready with HTTP 503")
+	health     = flag.String("health", "ok", "the status that /health reports")
+	smokeTest  = flag.String("smoke-test", "", "request this /health URL instead of serving, and exit with 7 unless it is ok")
+)
+
+var (
+	client = http.Client{Timeout: 30 * time.Second}
+	// Global, so that the garbage collector keeps it.
+	allocated []byte
+
+	// Guards random and requestsByCode.
+	mutex  sync.Mutex
+	random = rand.New(rand.NewSource(1))
+	// As in the Prometheus client libraries, a series appears with its first request.
+	requestsByCode = map[int]int{}
+)
+
+func main() {
+	flag.Parse()
+	if *smokeTest != "" {
+		if body, err := get(*smokeTest); err != nil || !bytes.Contains(body, []byte(`"ok"`)) {
+			log.Printf("smoke test failed: body %s, error %v", body, err)
+			os.Exit(7)
+		}
+		return
+	}
+	allocated = bytes.Repeat([]byte{1}, *allocate<<20)
+	if *exitCode >= 0 {
+		if *exitAfter == 0 {
+			exit()
+		}
+		time.AfterFunc(*exitAfter, exit)
+	}
+	// Traffic belongs to the workload and not to a release, so it is not a flag.
+	if rate, _ := strconv.Atoi(os.Getenv("REQUESTS_PER_SECOND")); rate > 0 {
+		go sendRequests(rate)
+	}
+	http.HandleFunc("/", serveRequest)
+	http.HandleFunc("/metrics", serveMetrics)
+	http.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"status": %q}`, *health) })
+	http.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) {
+		if *unready {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	log.Fatal(http.ListenAndServe(":8080", nil))
+}
+
+func exit() {
+	log.Print("fatal: DATABASE_URL is not set")
+	os.Exit(*exitCode)
+}
+
+func serveRequest(w http.ResponseWriter, _ *http.Request) {
+	mutex.Lock()
+	defer mutex.Unlock()
+	code := http.StatusOK
+	if random.Float64() < *errorRatio {
+		code = http.StatusInternalServerError
+	}
+	requestsByCode[code]++
+	w.WriteHeader(code)
+}
+
+func serveMetrics(w http.ResponseWriter, _ *http.Request) {
+	mutex.Lock()
+	defer mutex.Unlock()
+	fmt.Fprintln(w, "# TYPE http_requests_total counter")
+	for code, count := range requestsByCode {
+		fmt.Fprintf(w, "http_requests_total{code=\"%d\"} %d\n", code, count)
+	}
+}
+
+// sendRequests stands in for the pod's users. It sends one batch per second, because timers are costly under emulation.
+func sendRequests(rate int) {
+	for range time.Tick(time.Second) {
+		for range rate {
+			// The server counts the failures.
+			_, _ = get("http://127.0.0.1:8080/")
+		}
+	}
+}
+
+func get(url string) ([]byte, error) {
+	response, err := client.Get(url)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	return io.ReadAll(response.Body)
+}

@@ -1,0 +1,98 @@
+//! Changes to the installation, in one test because each step depends on the previous one.
+
+use crds::Phase;
+use serde_json::Value;
+
+use crate::cluster::{PROMETHEUS_URL, plugin, push_release, shell, wait_for_output};
+use crate::common::docs::operations_blocks;
+use crate::common::local_dashboard::LocalDashboard;
+use crate::common::{assert_contains_all, eventually};
+use crate::workload::{ONE_PAUSE, Workload};
+
+const LIST_REPLICAS: &str =
+    "-n rollout-system exec global-controller-0 -- global-controller store members list -o json";
+
+#[tokio::test]
+async fn installation_survives_restarts_and_scaling_and_uninstalls_cleanly() {
+    replace_agent_with_member_chart().await;
+    let workload = Workload::create("Deployment", "operated", 10).await;
+    run_and_port_forward_survive_a_restart(&workload).await;
+    status_shows_the_container_log(&workload).await;
+    let backup = "kubectl -n rollout-system exec global-controller-0 -- global-controller store backup --to - > backup";
+    shell().run(&format!("{backup}; test -s backup")).await;
+    replicas_find_each_other_and_replace_the_leader().await;
+
+    shell().run_section("uninstall", "Uninstalling with Helm").await;
+    assert_eq!(shell().run("kubectl get csro operated -o=jsonpath={.metadata.finalizers}").await, "");
+    workload.wait_until_running("v2").await;
+}
+
+async fn replace_agent_with_member_chart() {
+    let remove = operations_blocks("clusters", "Removing the hub's agent").concat();
+    shell().run(&remove.replace("mc hub", "mc prod-us-east")).await;
+    let install = r#"
+        helm install rollout-member target/dist/rollout-member-*.tgz --namespace rollout-agent --create-namespace \
+          --set "image.repository=$REGISTRY/cluster-agent,prometheus.url=$PROMETHEUS" \
+          --set 'failures.logLines=3,workloads.namespaces={shop}'
+        kubectl clusterrollout enroll prod-us-east --no-agent --member-context prod-us-east --label env=prod
+        kubectl -n rollout-agent rollout status daemonset/cluster-agent"#;
+    shell().with_env("PROMETHEUS", PROMETHEUS_URL).run(install).await;
+}
+
+/// The agent runs the queries, which select by the labels of a `ServiceMonitor`.
+async fn run_and_port_forward_survive_a_restart(workload: &Workload) {
+    let series = r#"http_requests_total{namespace="{{namespace}}",service="{{workload}}",job="operated",container="app",pod=~"operated-.*""#;
+    let analysis = serde_json::json!({"from": "Member", "successRate": {
+        "good": format!(r#"sum(increase({series},code!~"5.."}}[{{{{window}}}}])) or vector(0)"#),
+        "total": format!("sum(increase({series}}}[{{{{window}}}}]))"),
+    }});
+    let dashboard = LocalDashboard::open(&plugin()).await;
+    wait_for_text(&dashboard, "/", "<title>ClusterRollout</title>").await;
+
+    workload.roll_out("v2", ONE_PAUSE, Some(&analysis.to_string())).await;
+    workload.wait_for_reason("Pause").await;
+    shell().run("kubectl -n rollout-system delete pod global-controller-0").await;
+    workload.expect_outcome(Phase::Succeeded, "v2").await;
+    wait_for_text(&dashboard, "/api/v1/rollouts", "\"operated\"").await;
+    let history = shell().run("kubectl clusterrollout history operated --run 1").await;
+    assert_contains_all(&history, &["PauseStarted", "GatePassed"]);
+}
+
+async fn status_shows_the_container_log(workload: &Workload) {
+    push_release("logged", "--exit-code=3").await;
+    workload.roll_out("logged", "{canary: {steps: [{setWeight: 100}]}}", None).await;
+    workload.wait_for_status(|status| format!("{status:?}").contains("DATABASE_URL is not set")).await;
+    shell().run("kubectl clusterrollout abort operated --reason crashing").await;
+    workload.expect_outcome(Phase::RolledBack, "v2").await;
+}
+
+async fn replicas_find_each_other_and_replace_the_leader() {
+    shell().with_env("REPLICAS", "3").run_section("store", "Scaling the store").await;
+    let leader = wait_for_leader_of_three().await;
+    shell().run(&format!("kubectl -n rollout-system delete pod {leader}")).await;
+    let get = format!("-n rollout-system get pod {leader} -o=jsonpath={{.status.containerStatuses[0].ready}}");
+    wait_for_output(&get, |ready| ready == "true").await;
+    wait_for_leader_of_three().await;
+}
+
+async fn wait_for_leader_of_three() -> String {
+    leader_of_three(&wait_for_output(LIST_REPLICAS, |json| leader_of_three(json).is_some()).await).unwrap()
+}
+
+/// Returns the leader's pod, if the store has three voters.
+fn leader_of_three(json: &str) -> Option<String> {
+    let replicas: Vec<Value> = serde_json::from_str(json).unwrap();
+    if replicas.iter().filter(|replica| replica["role"] == "Voter").count() != 3 {
+        return None;
+    }
+    let leader = replicas.iter().find(|replica| replica["leader"] == true)?;
+    leader["id"].as_str().map(str::to_owned)
+}
+
+async fn wait_for_text(dashboard: &LocalDashboard, path: &str, text: &str) {
+    eventually(&format!("{path} to contain {text}"), || async {
+        let body = dashboard.get(path).await?.error_for_status()?.text().await?;
+        Ok(if body.contains(text) { Ok(()) } else { Err(body) })
+    })
+    .await;
+}

@@ -1,0 +1,100 @@
+//! Good and bad releases. Each test has its own workload, so several run at once.
+
+use crds::Phase;
+
+use crate::cluster::{push_release, shell};
+use crate::common::assert_contains_all;
+use crate::workload::{HEALTH_ONLY, ONE_PAUSE, Workload};
+
+/// Rolls out the tag `name`, and asserts that it is rolled back and that the status names the cause.
+async fn assert_rolled_back(kind: &'static str, name: &'static str, cause: &[&str]) {
+    let workload = Workload::create(kind, name, 0).await;
+    workload.roll_out(name, HEALTH_ONLY, None).await;
+    assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v1").await, cause);
+    workload.delete().await;
+}
+
+#[tokio::test]
+async fn crash_loop_is_rolled_back_with_its_exit_code() {
+    push_release("crash", "--exit-code=3").await;
+    assert_rolled_back("Deployment", "crash", &["exit code 3"]).await;
+}
+
+#[tokio::test]
+async fn missing_image_is_rolled_back_with_the_runtime_error() {
+    assert_rolled_back("Deployment", "missing", &["not found"]).await;
+}
+
+#[tokio::test]
+async fn failing_readiness_probe_is_rolled_back_with_its_status_code() {
+    push_release("unready", "--unready").await;
+    assert_rolled_back("Deployment", "unready", &["statuscode: 503"]).await;
+}
+
+#[tokio::test]
+async fn oom_killed_container_is_rolled_back() {
+    push_release("oom", "--allocate-mib=128").await;
+    assert_rolled_back("Deployment", "oom", &["exit code 137"]).await;
+}
+
+/// Kubernetes never replaces the crashing pod of a `StatefulSet`, so the agent must delete it.
+#[tokio::test]
+async fn stuck_stateful_set_pod_is_replaced_in_the_rollback() {
+    push_release("ledger", "--exit-code=4").await;
+    assert_rolled_back("StatefulSet", "ledger", &["exit code 4"]).await;
+}
+
+#[tokio::test]
+async fn default_gate_passes_a_good_release_and_rolls_back_errors() {
+    let workload = Workload::create("Deployment", "measured", 10).await;
+    workload.roll_out("v2", ONE_PAUSE, None).await;
+    workload.expect_outcome(Phase::Succeeded, "v2").await;
+    assert_contains_all(&shell().run("kubectl clusterrollout history measured --run 1").await, &["GatePassed"]);
+
+    push_release("errors", "--error-ratio=0.1").await;
+    workload.roll_out("errors", ONE_PAUSE, None).await;
+    assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v2").await, &["success-rate", "minimum 99.5%"]);
+    workload.delete().await;
+}
+
+#[tokio::test]
+async fn job_calls_the_service_and_its_failure_names_the_logs() {
+    let analysis = "{metrics: [{name: smoke-test, job: {spec: {template: {spec: {containers: [{name: test, \
+        image: 'registry.example.com/checkout:v1', args: ['--smoke-test=http://{{workload}}.{{namespace}}/health']}]}}}}}]}";
+    let strategy = "{canary: {steps: [{setWeight: 100, pause: 10}], soakSeconds: 0}}";
+    let workload = Workload::deployment("tested").await;
+    workload.roll_out("v2", strategy, Some(analysis)).await;
+    workload.expect_outcome(Phase::Succeeded, "v2").await;
+
+    push_release("down", "--health=down").await;
+    workload.roll_out("down", strategy, Some(analysis)).await;
+    let status = workload.expect_outcome(Phase::RolledBack, "v2").await;
+    assert_contains_all(&status, &["exit code 7", "kubectl logs"]);
+    let hint = &status[status.find("kubectl logs").unwrap()..];
+    let command = hint.split(['"', ')', '.', ';']).next().unwrap();
+    assert_contains_all(&shell().run(command).await, &["smoke test failed", "down"]);
+    workload.delete().await;
+}
+
+#[tokio::test]
+async fn web_check_passes_fails_or_holds_through_the_service_proxy() {
+    let analysis = r#"{interval: 10s, metrics: [{name: health, web: {url: 'http://checked.{{namespace}}/health'},
+        successCondition: 'result.status == "ok"'}]}"#;
+    let strategy = "{canary: {steps: [{setWeight: 100, pause: 20}], soakSeconds: 0}}";
+    let workload = Workload::deployment("checked").await;
+    set_target_port("checked", 8081).await;
+    workload.roll_out("v2", strategy, Some(analysis)).await;
+    assert_contains_all(&workload.wait_for_reason("GateInconclusive").await, &["health"]);
+    set_target_port("checked", 8080).await;
+    workload.expect_outcome(Phase::Succeeded, "v2").await;
+
+    push_release("v3", "--health=degraded").await;
+    workload.roll_out("v3", strategy, Some(analysis)).await;
+    assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v2").await, &["result.status", "degraded"]);
+    workload.delete().await;
+}
+
+async fn set_target_port(service: &str, port: u16) {
+    let patch = serde_json::json!({"spec": {"ports": [{"port": 80, "targetPort": port}]}});
+    shell().run(&format!("kubectl patch -n shop service {service} --patch '{patch}'")).await;
+}

@@ -1,0 +1,95 @@
+//! An instance of the sample application, and the rollout of the same name that updates it.
+
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase};
+
+use crate::cluster::{self, apply, kubectl, replace_registry, shell};
+use crate::common::rollout_of;
+
+/// One step without analysis. The deadline also covers the rollback, and leaves time to start a pod under emulation.
+pub const HEALTH_ONLY: &str = "{progressDeadlineSeconds: 75, canary: {steps: [{setWeight: 100}]}}";
+/// One step whose pause has two measurements at the default interval.
+pub const ONE_PAUSE: &str = "{canary: {steps: [{setWeight: 100, pause: 60}], soakSeconds: 0}}";
+
+pub struct Workload {
+    kind: &'static str,
+    name: &'static str,
+}
+
+impl Workload {
+    /// Creates a Deployment without traffic.
+    pub async fn deployment(name: &'static str) -> Self {
+        Self::create("Deployment", name, 0).await
+    }
+
+    /// Creates the workload and its Service in `shop`, and waits until it runs `v1`.
+    pub async fn create(kind: &'static str, name: &'static str, requests_per_second: u32) -> Self {
+        let manifest = include_str!("workload.yaml")
+            .replace("Deployment", kind)
+            .replace("NAME", name)
+            .replace("RATE", &requests_per_second.to_string());
+        apply(&manifest).await;
+        let workload = Self { kind, name };
+        workload.wait_until_running("v1").await;
+        workload
+    }
+
+    /// Applies a rollout of a tag. `strategy` and `analysis` are flow-style YAML.
+    pub async fn roll_out(&self, tag: &str, strategy: &str, analysis: Option<&str>) {
+        let Self { kind, name } = self;
+        let images = format!("{{app: 'registry.example.com/checkout:{tag}'}}");
+        let payload = format!("workload: {{kind: {kind}, namespace: shop, name: {name}, images: {images}}}");
+        let rollout = rollout_of(name, "clusterSelector: {matchLabels: {env: prod}}", &payload, strategy);
+        let analysis = analysis.map(|analysis| format!("  analysis: {analysis}\n")).unwrap_or_default();
+        apply(&(rollout + &analysis)).await;
+    }
+
+    /// Waits until the run has finished. Asserts its phase and the tag that really runs, and returns the status as JSON.
+    pub async fn expect_outcome(&self, phase: Phase, running_tag: &str) -> String {
+        let status = self.wait_for_status(|status| status.finished_at.is_some()).await;
+        assert_eq!(status.phase, Some(phase), "{status:#?}");
+        let get = ["get", "-n", "shop", self.kind, self.name, "-o=jsonpath={.spec.template.spec.containers[0].image}"];
+        assert_eq!(kubectl().ok(&get).await.unwrap(), image(running_tag));
+        self.wait_until_running(running_tag).await;
+        serde_json::to_string(&status).unwrap()
+    }
+
+    /// Waits until the run has a waiting reason, and returns its message.
+    pub async fn wait_for_reason(&self, reason: &str) -> String {
+        let status = self
+            .wait_for_status(|status| status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == reason))
+            .await;
+        status.waiting_on.unwrap().message
+    }
+
+    /// Waits until the status reflects the current generation and satisfies the predicate.
+    pub async fn wait_for_status(
+        &self,
+        predicate: impl Fn(&ClusterScopeRolloutStatus) -> bool,
+    ) -> ClusterScopeRolloutStatus {
+        let get = format!("get csro {} -o=json", self.name);
+        let json = cluster::wait_for_output(&get, |json| current_status(json).as_ref().is_some_and(&predicate)).await;
+        current_status(&json).unwrap()
+    }
+
+    /// Waits until the workload's only pod has the tag and the kubelet reports it as ready.
+    pub async fn wait_until_running(&self, tag: &str) {
+        let fields = "{.items[*].spec.containers[0].image},{.items[*].status.containerStatuses[0].ready}";
+        let get = format!("get pods -n shop -l app={} -o=jsonpath={fields}", self.name);
+        cluster::wait_for_output(&get, |output| output == format!("{},true", image(tag))).await;
+    }
+
+    /// Deletes the rollout and the workload, because even idle pods are costly under emulation.
+    pub async fn delete(self) {
+        let Self { kind, name } = self;
+        shell().run(&format!("kubectl delete csro {name}; kubectl delete -n shop {kind},service {name}")).await;
+    }
+}
+
+fn image(tag: &str) -> String {
+    replace_registry(&format!("registry.example.com/checkout:{tag}"))
+}
+
+fn current_status(json: &str) -> Option<ClusterScopeRolloutStatus> {
+    let rollout: ClusterScopeRollout = serde_json::from_str(json).unwrap();
+    rollout.status.filter(|status| Some(status.observed_generation) == rollout.metadata.generation)
+}
