@@ -49,7 +49,7 @@ test-release: release ## Build a release, install it as the installation guide d
 verify: ## Check formatting, lints, generated files, crate and module dependencies, and rule coverage
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- --deny warnings
-	$(CARGO) clippy --workspace --test clusters --test properties --test real_node --test from_release \
+	$(CARGO) clippy --workspace --test clusters --test model --test properties --test real_node --test from_release \
 		$(THIRD_PARTY_TESTS) --locked -- --deny warnings
 	$(CARGO) build --quiet --locked --workspace $(GENERATORS) --bin release
 	$(TARGET)/debug/crdgen --check deploy/crds

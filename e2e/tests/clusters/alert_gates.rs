@@ -42,6 +42,7 @@ async fn fire_watchdog(alertmanager: &Alertmanager) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_27_and_29_firing_alert_rolls_back_and_missing_watchdog_holds() {
     let dir = TestDir::new("alert-gates").unwrap();
     // This test also covers `Isolation::Machine`, which is unrelated but saves starting another fleet.

@@ -64,6 +64,7 @@ spec:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rollout_and_rollback_work_for_every_connection_type() {
     let dir = TestDir::new("connection-types").unwrap();
     let options = Options::new(dir.path(), 5, 1)

@@ -24,6 +24,7 @@ fn checkout(image: &str) -> String {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn updated_members_are_compared_with_control_group() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         playground.set_traffic_rules(&[(ALL_MEMBERS, BASELINE_TRAFFIC)]).unwrap();

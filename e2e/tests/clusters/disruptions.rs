@@ -88,6 +88,7 @@ async fn set_application_health(playground: &Playground, health: &str) {
 /// During the scale-up of `scaled`, a pod waits for a node (fluxcd/flagger#944), an image pull is throttled
 /// (cortexlabs/cortex#1989), and the Argo CD `Application` is `Progressing` (akuity/kargo#5108).
 #[test]
+#[ignore = "make test-long"]
 fn rule_28_disruptions_hold_the_run_and_crashes_fail_it() {
     shared::TWO.run(async |playground| {
         let items: Vec<Value> =

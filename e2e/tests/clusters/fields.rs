@@ -120,6 +120,7 @@ pub(crate) async fn install_crds(kubectl: &Kubectl, kinds: &[Kind]) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_14_custom_resource_fields_roll_out_and_back() {
     shared::TWO.run(async |playground| {
         for (member, tag) in [(CANARY, "v1"), (WEST, "v0")] {

@@ -169,6 +169,7 @@ fn rule_64_hooks_run_once_in_order_and_never_in_a_rollback() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_64_hooks_need_permission_and_evidence() {
     shared::ONE.run(async |playground| {
         tokio::join!(

@@ -43,6 +43,7 @@ mod history;
 mod hooks;
 mod hub_restore;
 mod installation;
+mod inventories;
 mod job_analysis;
 mod large_payloads;
 mod malicious_input;

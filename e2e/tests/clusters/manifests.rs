@@ -96,6 +96,7 @@ async fn wait_for_field(playground: &Playground, member: &str, object: &str, pat
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn manifests_roll_out_in_waves_and_roll_back() {
     let dir = TestDir::new("manifests").unwrap();
     let shop = json!([

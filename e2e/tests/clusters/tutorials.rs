@@ -14,6 +14,7 @@ const PAGES: [(&str, &str); 4] = [
 ];
 
 #[test]
+#[ignore = "make test-long"]
 fn tutorial_commands_work_verbatim() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let dir = TestDir::new("tutorials").unwrap();

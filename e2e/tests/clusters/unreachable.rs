@@ -24,6 +24,7 @@ fn manifest(image: &str, steps: &str) -> String {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_29_33_37_returning_member_gets_only_accepted_revision() {
     shared::THREE.run(async |playground| {
         rolled_back_assignment_never_reaches_offline_member(playground).await;

@@ -13,6 +13,7 @@ pub mod gates;
 pub mod gitops;
 pub mod installed;
 mod invariants;
+pub mod inventories;
 pub mod local_dashboard;
 mod memory;
 pub mod receiver;
