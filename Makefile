@@ -5,7 +5,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Extra arguments for the demo and the benchmarks, for example `make demo ARGS="--members 10"`.
 ARGS ?=
 # Runs only the tests whose names contain this text, for example `make test-long FILTER=certificates`.
-FILTER ?=
+FILTER :=
 # Test targets that `cargo test` skips and that need third-party software.
 THIRD_PARTY_TESTS := --test addons --test flux --test argo_cd --test collector --test inventories --test victoria_metrics
 # The binaries that generate files, or whose --help is documented. They are built with --workspace, so that features
@@ -26,11 +26,11 @@ help: ## List the targets
 
 # Builds only the demo binary, which then builds the other binaries and the cluster tools in parallel.
 demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
-	@echo "Building the demo. On two cores, the first run takes about 9 minutes, or 15 without micromamba or conda."
+	@echo "Building the demo. On two cores, the first run takes up to 17 minutes, and longer without micromamba or conda."
 	$(CARGO) build --workspace --bin demo --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 
-test: ## Run the main tests, including real API servers and a browser (20 minutes; QUICK=1 skips the cluster tests)
+test: ## Run the main tests, including real API servers and a browser (QUICK=1 skips the cluster tests)
 	QUICK='$(QUICK)' scripts/test $(FILTER)
 
 test-long: ## Run the slow tests: large fleets, CA rotation, model checks, random scenarios and fuzzing

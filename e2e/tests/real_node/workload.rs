@@ -5,8 +5,8 @@ use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase};
 use crate::cluster::{self, apply, kubectl, replace_registry, shell};
 use crate::common::rollout_of;
 
-/// One step without analysis. The deadline also covers the rollback, and leaves time to start a pod under emulation.
-pub const HEALTH_ONLY: &str = "{progressDeadlineSeconds: 75, canary: {steps: [{setWeight: 100}]}}";
+/// One step without analysis. Under emulation, replacing a pod can take 80s, and it must fail before the deadline.
+pub const HEALTH_ONLY: &str = "{progressDeadlineSeconds: 150, canary: {steps: [{setWeight: 100}]}}";
 /// One step whose pause has two measurements at the default interval.
 pub const ONE_PAUSE: &str = "{canary: {steps: [{setWeight: 100, pause: 60}], soakSeconds: 0}}";
 
@@ -71,11 +71,14 @@ impl Workload {
         current_status(&json).unwrap()
     }
 
-    /// Waits until the workload's only pod has the tag and the kubelet reports it as ready.
+    /// Waits until the workload's only pod has the tag and is available.
     pub async fn wait_until_running(&self, tag: &str) {
         let fields = "{.items[*].spec.containers[0].image},{.items[*].status.containerStatuses[0].ready}";
         let get = format!("get pods -n shop -l app={} -o=jsonpath={fields}", self.name);
         cluster::wait_for_output(&get, |output| output == format!("{},true", image(tag))).await;
+        // The workload's status lags behind. A rollback waits for health only if the workload was healthy before the run.
+        let get = format!("get -n shop {} {} -o=jsonpath={{.status.availableReplicas}}", self.kind, self.name);
+        cluster::wait_for_output(&get, |available| available == "1").await;
     }
 
     /// Deletes the rollout and the workload, because even idle pods are costly under emulation.
