@@ -1,8 +1,10 @@
 //! Rule 77: an incident commander freezes a fleet while rollouts are in progress.
 
-use crds::{Intent, Phase};
+use crds::{ClusterScopeRollout, Intent, Phase};
 use e2e::kubectl::{Kubectl, Output};
 use e2e::playground::Playground;
+use kube::Api;
+use kube::api::{Patch, PatchParams};
 
 use crate::common::{
     BAD, EAST, MARS, V1, V2, WEST, apply, assert_contains_all, assert_fails, assignment, eventually, members_with,
@@ -25,7 +27,8 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
         let (hub, plugin) = (playground.kubectl(), playground.plugin());
         let setup = [EXAMPLE, TENANT_ROLES, ORDINARY].join("---\n");
         apply(playground, &setup).await;
-        tokio::join!(check_admission(playground), assign_to_disconnected_member(playground));
+        assign_to_disconnected_member(playground).await;
+        check_admission(playground).await;
 
         // The failure of the first member frees the slot for the second.
         let strategy =
@@ -78,8 +81,11 @@ async fn assign_to_disconnected_member(playground: &Playground) {
         status.phase == Some(Phase::Paused) && status.counts.total == 1 && status.clusters.is_empty()
     })
     .await;
+    // The rollout must resume before the hub misses the agent. Under load, `kubectl apply` can take longer than that.
+    let rollouts: Api<ClusterScopeRollout> = Api::all(playground.hub().client().await.unwrap());
+    let resume = Patch::Merge(serde_json::json!({"spec": {"paused": false}}));
     playground.kill_part(&format!("{MARS}/agent")).await.unwrap();
-    apply(playground, &manifest).await;
+    rollouts.patch("undelivered", &PatchParams::default(), &resume).await.unwrap();
     wait_for_status(playground, "undelivered", "to lose the assigned member", |status| {
         (status.counts.assigned, status.counts.unreachable) == (1, 1)
     })
