@@ -116,7 +116,7 @@ bench-decide: ## Measure decision time with 100, 1,000 and 10,000 members (1 min
 	$(CARGO) build --release --workspace --locked --example bench_decide
 	'$(TARGET)/release/examples/bench_decide'
 
-bench-gates: ## Measure the control group test and update docs/development/benchmarks/gates.md (1 minute)
+bench-gates: ## Measure the statistical tests of gates and update docs/development/benchmarks (1 minute)
 	$(CARGO) build --release --workspace --locked --example bench_gates
 	'$(TARGET)/release/examples/bench_gates'
 

@@ -7,11 +7,10 @@ spec:
   args:
   - {name: service}
   - {name: minimum, value: "99.5%"}
-  failureLimit: 1
   successRate:
     minimum: "{{args.minimum}}"
-    good: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{args.service}}",code!~"5.."}[{{window}}])) or vector(0)
-    total: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{args.service}}"}[{{window}}]))
+    good: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",workload="{{args.service}}",code!~"5.."}[{{window}}]))
+    total: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",workload="{{args.service}}"}[{{window}}]))
 ---
 apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout

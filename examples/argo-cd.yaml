@@ -16,3 +16,7 @@ spec:
     canary:
       steps:
       - {setWeight: 10, pause: 300}
+  analysis:
+    successRate:
+      workloads:  # what the Application deploys
+      - {kind: Deployment, namespace: shop, name: checkout}

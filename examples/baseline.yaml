@@ -21,6 +21,7 @@ spec:
     metrics:
     - name: more-errors-than-yesterday
       query: |
-        sum(rate(http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code=~"5.."}[{{window}}]))
-        - (sum(rate(http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code=~"5.."}[5m] offset 1d)) or vector(0))
+        sum(rate(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}"}[{{window}}]))
+        - (sum(rate(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}",code!~"5.."}[{{window}}])) or vector(0))
+        - (sum(rate(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}",code=~"5.."}[5m] offset 1d)) or vector(0))
       condition: value < 0.5  # errors per second

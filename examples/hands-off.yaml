@@ -51,5 +51,5 @@ spec:
   analysis:
     interval: 5m
     successRate: {minimum: "99%", minRequests: 100}
-    alerts:  # any critical alert of an updated cluster rolls back, also at night
+    alerts:  # a critical alert about shop or a whole updated cluster rolls back, also at night
       match: {severity: critical}

@@ -17,12 +17,11 @@ spec:
       - {setWeight: 50, pause: 300}
   analysis:
     interval: 60
-    failureLimit: 1
     successRate: {}  # also check the default success rate
     metrics:
     - name: p99-latency
       query: |
         histogram_quantile(0.99, sum by (le) (
-          rate(http_request_duration_seconds_bucket{cluster="{{cluster}}",workload="{{workload}}"}[{{window}}])
+          rate(http_request_duration_seconds_bucket{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}"}[{{window}}])
         ))
       condition: value < 0.25  # seconds

@@ -16,8 +16,6 @@ spec:
       - {setWeight: 10, pause: 300}
   analysis:
     interval: 30
-    failureLimit: 1
     successRate:
-      minimum: "99.9%"
-      good: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{workload}}",code!~"5.."}[{{window}}])) or vector(0)
-      total: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{workload}}"}[{{window}}]))
+      minimum: "99%"
+      convention: Prometheus  # or OpenTelemetry, Micrometer, Istio or Linkerd

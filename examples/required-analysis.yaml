@@ -8,8 +8,8 @@ spec:
   interval: 30s
   successRate:
     minimum: "{{args.minimum}}"
-    good: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",workload="{{workload}}",code!~"5.."}[{{window}}])) or vector(0)
-    total: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",workload="{{workload}}"}[{{window}}]))
+    good: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}",code!~"5.."}[{{window}}]))
+    total: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}"}[{{window}}]))
 ---
 apiVersion: rollout.example.com/v1alpha1
 kind: RolloutPolicy

@@ -10,8 +10,8 @@ spec:
   interval: 10m
   successRate:
     minimum: "99%"
-    good: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{args.service}}",code!~"5.."}[{{window}}])) or vector(0)
-    total: sum(increase(http_requests_total{cluster="{{cluster}}",workload="{{args.service}}"}[{{window}}]))
+    good: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",workload="{{args.service}}",code!~"5.."}[{{window}}]))
+    total: sum(increase(http_requests_total{cluster="{{cluster}}",namespace="{{namespace}}",workload="{{args.service}}"}[{{window}}]))
 ---
 apiVersion: rollout.example.com/v1alpha1
 kind: ClusterScopeRollout

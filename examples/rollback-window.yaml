@@ -16,7 +16,6 @@ spec:
       - {setWeight: 10, pause: 5m}
   analysis:
     interval: 1m
-    failureLimit: 1
     successRate: {minimum: "99.5%"}
   rollback:
     window: 24h  # keep measuring after the run has succeeded

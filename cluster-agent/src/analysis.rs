@@ -33,7 +33,7 @@ const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent batches. Each rollout has at most one in flight.
 const MAX_CONCURRENT_BATCHES: usize = 256;
 /// The maximum number of concurrent checks in one namespace, so that a tenant whose Service hangs delays no other
-/// tenant. Queries to Prometheus have a separate limit of the same size.
+/// tenant. Each tenant's queries to Prometheus have a separate limit of the same size.
 const MAX_CALLS_PER_NAMESPACE: usize = 16;
 /// The maximum number of queries per batch, which matches the hub's limit.
 const MAX_QUERIES: usize = 64;
@@ -93,10 +93,10 @@ impl QueryRunner {
         let runner = Arc::clone(self);
         let task = async move {
             let _permit = permit;
-            let MemberQuery { id, at_millis, timeout_millis, queries } = batch;
+            let MemberQuery { id, tenant, at_millis, timeout_millis, queries } = batch;
             let timeout = Duration::from_millis(timeout_millis);
             let limit = timeout.checked_sub(RESPONSE_MARGIN).unwrap_or(timeout).min(QUERY_TIMEOUT);
-            let results = runner.run_queries(&queries, at_millis, limit).await;
+            let results = runner.run_queries(&tenant, &queries, at_millis, limit).await;
             let response = MemberQueryResponse { member: runner.member.clone(), id, results };
             match runner.hub.post("/v1/samples", &response).await {
                 Ok(()) => runner.metrics.record_member_query("sent"),
@@ -109,19 +109,25 @@ impl QueryRunner {
         tokio::spawn(limits::hold_buffers(task).in_current_span());
     }
 
-    async fn run_queries(&self, queries: &[ProviderQuery], at_millis: i64, timeout: Duration) -> Vec<QueryResult> {
+    async fn run_queries(
+        &self,
+        tenant: &str,
+        queries: &[ProviderQuery],
+        at_millis: i64,
+        timeout: Duration,
+    ) -> Vec<QueryResult> {
         if queries.len() > MAX_QUERIES {
             return vec![
                 QueryResult::Failed(format!("the agent accepts at most {MAX_QUERIES} queries"));
                 queries.len()
             ];
         }
-        run_calls(queries.iter().map(|query| self.run_query(query, at_millis, timeout).boxed()).collect()).await
+        run_calls(queries.iter().map(|query| self.run_query(tenant, query, at_millis, timeout).boxed()).collect()).await
     }
 
-    async fn run_query(&self, query: &ProviderQuery, at_millis: i64, timeout: Duration) -> QueryResult {
+    async fn run_query(&self, tenant: &str, query: &ProviderQuery, at_millis: i64, timeout: Duration) -> QueryResult {
         let namespace = if let ProviderQuery::Check(check) = query { check.spec.namespace() } else { None };
-        let permits = self.namespace_permits.get(namespace.unwrap_or_default());
+        let permits = self.namespace_permits.get(namespace.unwrap_or(tenant));
         let Ok(_permit) = tokio::time::timeout(QUEUE_TIMEOUT, permits.acquire()).await else {
             return QueryResult::Unavailable(format!(
                 "{MAX_CALLS_PER_NAMESPACE} slow measurements are already running"

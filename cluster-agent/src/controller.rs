@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use self::reconcile::bundles::BundleStore;
+use self::reconcile::restarts::RestartTracker;
 use self::reconcile::slots::Slots;
 use crate::analysis::QueryRunner;
 use crate::analysis::prometheus::MemberPrometheus;
@@ -163,6 +164,7 @@ impl MemberController {
             resync: Arc::clone(&resync),
             reported_rollouts: ReportedRollouts::default(),
             deadlines: Deadlines::default(),
+            restarts: RestartTracker::default(),
             watch_registry: Arc::default(),
             problems: Arc::clone(&problems),
             metrics: Arc::clone(&metrics),

@@ -4,9 +4,11 @@
 //! exclude unusable nodes. The [`inspector`] reads the nodes, pods and Events that an assessment needs.
 
 pub mod causes;
+pub mod crashes;
 mod custom_checks;
 pub mod disruption;
 mod flux;
+pub mod footprint;
 pub mod inspector;
 pub mod live_objects;
 pub mod nodes;

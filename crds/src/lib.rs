@@ -55,8 +55,8 @@ pub use v1alpha1::action::{
     ActionKind, ActionOutcome, ActionTarget, RolloutAction, RolloutActionSpec, RolloutActionStatus,
 };
 pub use v1alpha1::analysis::{
-    AlertGate, Analysis, AnalysisArgument, Compare, Confidence, ControlGroup, MeasuredFrom, OnNoData,
-    ParsePercentageError, Percentage, PrometheusRef, QueryLanguage, SuccessRate, TemplateReference, Watchdog,
+    AlertGate, Analysis, AnalysisArgument, Compare, ControlGroup, MeasuredFrom, MeasuredWorkload, MetricConvention,
+    OnNoData, ParsePercentageError, Percentage, PrometheusRef, QueryLanguage, SuccessRate, TemplateReference, Watchdog,
 };
 pub use v1alpha1::analysis_template::{RolloutAnalysisTemplate, RolloutAnalysisTemplateSpec, TemplateArgument};
 pub use v1alpha1::assignment::change_log::{AppliedChange, ChangeKind, ChangeLog, ChangeOutcome};
@@ -64,7 +64,7 @@ pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
-pub use v1alpha1::assignment::pod_state::PodState;
+pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
 pub use v1alpha1::assignment::{
     AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RolloutAssignment,
     RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,

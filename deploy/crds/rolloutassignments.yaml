@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4a43a2bb
+    rollout.example.com/release: 0.1.0+e5ae4352
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -378,6 +378,44 @@ spec:
                       objects. At most 32.
                     maxProperties: 32
                     type: object
+                  workloads:
+                    description: |-
+                      The rollout's successRate.workloads. The agent follows the restarts of those in the namespaces that Argo CD or
+                      Flux deploys to. At most 32.
+                    items:
+                      description: A workload whose requests are measured.
+                      properties:
+                        kind:
+                          description: |-
+                            The kind, which determines the names of the pods: Deployment, StatefulSet, DaemonSet, Rollout (Argo), CloneSet
+                            (OpenKruise) or KnativeService.
+                          enum:
+                          - Deployment
+                          - StatefulSet
+                          - DaemonSet
+                          - Rollout
+                          - CloneSet
+                          - KnativeService
+                          type: string
+                        name:
+                          description: The name of the workload.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-.a-z0-9]+$
+                          type: string
+                        namespace:
+                          description: The namespace of the workload in each cluster.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[-a-z0-9]+$
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      - namespace
+                      type: object
+                    maxItems: 32
+                    type: array
                 required:
                 - hash
                 type: object
@@ -776,6 +814,9 @@ spec:
                       Whether the inherited previous state is valid, because the cluster still runs what the deleted rollout applied.
                       Set only with Observe.
                     type: boolean
+                  lacksReadinessProbe:
+                    description: Whether a workload has no readiness probe, so that its pods are ready as soon as they start.
+                    type: boolean
                   matchesPayload:
                     description: Whether applying the assigned objects would change no value. Set only for manifests with Observe.
                     type: boolean
@@ -795,15 +836,33 @@ spec:
                     description: The state of the pods of a workload that is no longer healthy, from the least to the most severe.
                     enum:
                     - Disrupted
+                    - Restarted
                     - Evicted
                     - Unready
                     - Crashing
+                    - CrashLooping
                     nullable: true
                     type: string
                   ready:
                     description: The number of ready pods.
                     format: int32
                     type: integer
+                  recentCrash:
+                    description: The container that crashed most often at this revision, until it has run long enough to be trusted again.
+                    nullable: true
+                    properties:
+                      count:
+                        description: The number of its crashes that count against the revision.
+                        format: int32
+                        type: integer
+                      message:
+                        description: The pod, the container and the exit code.
+                        maxLength: 1024
+                        type: string
+                    required:
+                    - count
+                    - message
+                    type: object
                   rewritten:
                     additionalProperties:
                       type: string
@@ -829,6 +888,13 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
+                  targetNamespaces:
+                    description: The namespaces that the Argo CD and Flux objects deploy to. The single entry "*" stands for more than 64.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 64
+                    type: array
                   uid:
                     description: The workload's metadata.uid.
                     maxLength: 64

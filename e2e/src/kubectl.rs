@@ -132,7 +132,8 @@ impl Kubectl {
 
     /// Runs client-side `kubectl apply`. A rejection is returned as output, not as an error.
     pub async fn apply(&self, yaml: &str) -> Result<Output> {
-        let output = self.run_with_input(&["apply", "-f", "-"], yaml).await?;
+        // The patch of a custom resource is the same without the `OpenAPI` schema, which takes seconds to generate and parse.
+        let output = self.run_with_input(&["apply", "--openapi-patch=false", "-f", "-"], yaml).await?;
         if output.success {
             save_applied_manifest(yaml);
         }

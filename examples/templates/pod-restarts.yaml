@@ -9,6 +9,7 @@ spec:
   # What a Deployment, DaemonSet or StatefulSet appends to its name. It keeps checkout from matching checkout-api.
   - {name: podSuffix, value: "(([4-9bcdf]{6,10}-)?[bcdfghj-np-tv-xz24-9]{5}|[0-9]+)"}
   from: Member
+  failureLimit: 0  # maxRestarts is the tolerance
   metrics:
   - name: pod-restarts
     # A pod that appeared during the window counts in full. Other pods use max - min, because increase() extrapolates.

@@ -93,8 +93,10 @@ async fn measure((sources, metrics): &(Sources, QueryMetrics), members: usize, b
         (Instant::now(), thread_cpu_seconds(), metrics.success_count("central"));
     for _ in 0..ROUNDS {
         let at = i64::try_from(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
-        let requests: Vec<SourceQuery<'_>> =
-            queries.iter().map(|query| SourceQuery { source: "central", query, times: EvalTimes::At(at) }).collect();
+        let requests: Vec<SourceQuery<'_>> = queries
+            .iter()
+            .map(|query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(at) })
+            .collect();
         for result in run_queries(sources, &requests).await.into_iter().flatten() {
             assert!(matches!(result, QueryOutput::Vector(_)), "{result:?}");
         }

@@ -12,6 +12,7 @@
 pub(crate) mod backtest;
 pub(crate) mod member_queries;
 mod members;
+mod permits;
 mod prometheus;
 mod providers;
 pub(crate) mod scheduler;
@@ -19,6 +20,7 @@ mod web;
 
 pub use crate::common::metrics::QueryMetrics;
 pub(crate) use member_queries::MemberQueries;
+pub(crate) use prometheus::PLAN_TENANT;
 pub use prometheus::queries::{SourceQuery, run_queries};
 pub use prometheus::sources::Sources;
 pub use prometheus_query::{EvalTimes, Labels, QueryFailure, QueryOutput};

@@ -116,7 +116,7 @@ async fn source_alertmanager_and_gate_values_reach_the_controller_config() {
     let origins: Vec<String> = settings.gates.allowed_origins.iter().map(ToString::to_string).collect();
     assert_eq!(origins, ["https://prometheus.team.example.com"]);
     let rate = &settings.gates.success_rate;
-    assert!(rate.good.as_str().contains(r#"cluster="{{cluster}}""#), "{rate:?}");
+    assert!(rate.queries.as_ref().unwrap().0.as_str().contains(r#"cluster="{{cluster}}""#), "{rate:?}");
     assert_eq!(rate.minimum.to_string(), "99.5%");
     let names: Vec<_> = settings.sources.iter().map(|source| source.name.as_str()).collect();
     assert_eq!(names, ["central", "second"]);

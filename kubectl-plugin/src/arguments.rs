@@ -368,7 +368,7 @@ Examples:
     /// Take an urgent revision past the queue, pauses and soaks
     ///
     /// A queued revision supersedes the current run. Health checks, failure budgets, approvals and dependencies still
-    /// apply. Analysis Jobs are skipped. Other metrics are measured in the background, and a failure rolls back.
+    /// apply. Analysis Jobs are skipped. Other metrics are still measured, and a failure rolls back.
     /// Requires the RBAC verb expedite.
     #[command(after_help = "Examples:
   # Expedite a hotfix that has been applied to the rollout checkout

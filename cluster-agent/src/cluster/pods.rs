@@ -29,6 +29,13 @@ pub(crate) async fn list_mapped<T: Serialize>(
 /// The label in which the `StatefulSet` and `DaemonSet` controllers record a pod's revision.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
 
+/// Returns the hash of the template from which a workload controller created the pod.
+pub(crate) fn template_hash(pod: &Pod) -> Option<&String> {
+    ["pod-template-hash", "rollouts-pod-template-hash", REVISION_LABEL]
+        .into_iter()
+        .find_map(|key| pod.labels().get(key))
+}
+
 /// Returns true if the object's controller has the UID `owner`.
 pub(crate) fn is_owned<K: Resource>(object: &K, owner: &str) -> bool {
     object.owner_references().iter().any(|item| item.uid == owner && item.controller == Some(true))

@@ -71,6 +71,8 @@ pub struct Workload {
     pub problem: Option<String>,
     /// The controller's message once its progress deadline is exceeded. `Deployment` only.
     pub deadline_message: Option<String>,
+    /// Whether any container has a readiness probe.
+    pub has_readiness_probe: bool,
     /// The pod selector.
     pub selector: LabelSelector,
     /// Seconds that a pod must be ready before it is available. `DaemonSet` only.
@@ -201,6 +203,8 @@ impl Workload {
             available: 0,
             problem: None,
             deadline_message: None,
+            has_readiness_probe: pods
+                .is_some_and(|pods| pods.containers.iter().any(|one| one.readiness_probe.is_some())),
             selector: LabelSelector::default(),
             min_ready_seconds: 0,
             excluded_nodes: 0,

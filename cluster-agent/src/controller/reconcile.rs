@@ -6,6 +6,7 @@ pub mod bundles;
 pub mod deadline;
 mod prepare;
 pub mod reported;
+pub mod restarts;
 pub mod slots;
 pub mod status;
 
@@ -24,6 +25,7 @@ use self::bundles::BundleStore;
 use self::deadline::Deadlines;
 use self::prepare::Heads;
 use self::reported::ReportedRollouts;
+use self::restarts::{MIN_LIST_INTERVAL, RestartTracker};
 use self::slots::Slots;
 use crate::apply::errors::Error;
 use crate::apply::manifests::RolloutObjects;
@@ -40,6 +42,7 @@ use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
 use crate::common::problems::Problems;
 use crate::controller::queue::Requeue;
+use crate::health::footprint::Footprint;
 use crate::hub::outbox::Outbox;
 use crate::hub::resync::Resync;
 
@@ -91,6 +94,8 @@ pub struct Reconciler {
     pub reported_rollouts: ReportedRollouts,
     /// Running progress deadlines.
     pub deadlines: Deadlines,
+    /// The container restarts of the applied revisions.
+    pub restarts: RestartTracker,
     /// The scopes that contain the objects of each rollout.
     pub watch_registry: Arc<WatchRegistry>,
     /// The errors that keep the hub from getting any report.
@@ -177,6 +182,7 @@ impl Reconciler {
     pub fn forget_rollout(&self, rollout: &str) {
         self.reported_rollouts.remove(rollout);
         self.deadlines.forget(rollout);
+        self.restarts.forget(rollout);
         self.observations.lock().remove(rollout);
         self.applier.drift_repairs.forget(rollout);
         self.applier.changes.forget(rollout);
@@ -268,6 +274,13 @@ impl Reconciler {
         current: RolloutAssignment,
         mut live: LiveTarget,
     ) -> Result<Requeue, Error> {
+        self.restarts.sync(assignment);
+        // An object on the hub deploys to another cluster.
+        let manifests = assignment.spec.manifests.iter().filter(|_| assignment.spec.on_behalf_of.is_none());
+        let footprint = match assignment.spec.workload.as_ref().zip(live.workload.as_ref()) {
+            Some((target, workload)) => Footprint::of_workload(target, workload),
+            None => live.objects.footprint().with_listed(manifests.flat_map(|manifests| &manifests.workloads)),
+        };
         // Boxed to keep this future small: both syncs contain many API calls.
         let result = match (&assignment.spec.workload, assignment.spec.intent) {
             (Some(_), Intent::Withdraw) => return self.withdraw(assignment, current).await,
@@ -282,15 +295,24 @@ impl Reconciler {
             (Some(target), _) => Box::pin(self.applier.sync_images(assignment, target, live.workload)).await?,
             (None, _) => Some(Box::pin(self.applier.sync_manifests(assignment, live.objects)).await?),
         };
-        let Some(SyncResult { assessment, rollback_checked, requeue_at, error }) = result else {
+        let Some(SyncResult { mut assessment, rollback_checked, requeue_at, error }) = result else {
             return Ok(Requeue::Backoff);
         };
         let assignment = rollback_checked.as_deref().unwrap_or(assignment);
+        Box::pin(self.restarts.assess(&self.applier, assignment, &footprint, &mut assessment)).await;
+        if let Some(observed) = &mut assessment.workload {
+            observed.lacks_readiness_probe = footprint.lacks_readiness_probe;
+            observed.target_namespaces = footprint.target_namespaces();
+        }
+        let may_crash_unnoticed = footprint.lacks_readiness_probe
+            && assessment.outcome == ReportOutcome::Healthy
+            && assignment.healthy_at().is_none();
         let is_observed_healthy = assessment.outcome == ReportOutcome::Observed
             && assessment.workload.as_ref().is_some_and(|observed| observed.healthy);
         let is_idle =
             matches!(assessment.outcome, ReportOutcome::Observed | ReportOutcome::Healthy | ReportOutcome::Drifted);
         let requeue = match self.report_status(assignment, current, assessment).await? {
+            Requeue::Resync if may_crash_unnoticed => Requeue::At(Instant::now() + MIN_LIST_INTERVAL),
             Requeue::Resync if live.is_large && is_idle => Requeue::SlowResync,
             requeue => requeue,
         };

@@ -3,22 +3,21 @@
 //! This applies only to an object that was healthy at the revision and no longer is. The result is `None` whenever the
 //! pods cannot be read or do not explain the object's status, and the hub then assumes a failure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use crds::{AssignedWorkload, PodState, WorkloadKind};
+use crds::{AssignedWorkload, PodState};
 use k8s_openapi::api::core::v1::{Event, Node, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
-use kube::core::Selector;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::causes::{event_time, has_container_fault, phase, restarts_always};
+use super::footprint::{MAX_MANAGED_WORKLOADS, PodSet, find_selector, managed_workloads};
 use super::health;
-use super::inspector::pod_selector;
 use super::live_objects::LiveObject;
-use super::readiness::{Readiness, condition, integer_at, is_status_stale, items_at, string_at};
+use super::readiness::{Readiness, condition, integer_at, is_status_stale, string_at};
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::workload::{self, Workload};
 use crate::cluster::{call, pods};
@@ -26,8 +25,6 @@ use crate::common::clock::now;
 
 /// Maximum number of nodes to read. If that many nodes of unready pods are all down, the cause is an outage.
 const MAX_NODES: usize = 32;
-/// Maximum number of workloads to read for the Argo CD and Flux objects of one rollout. Each costs a request.
-const MAX_MANAGED_WORKLOADS: usize = 32;
 /// How long an eviction explains a missing pod: several resyncs. Evicted pods and their Events remain much longer.
 const EVICTION_RECENCY_SECONDS: i64 = 60;
 /// The reason with which the kubelet marks a pod that it evicted, and reports the eviction.
@@ -119,13 +116,8 @@ pub struct PodClassifier<'a> {
 impl PodClassifier<'_> {
     /// Returns the state of the pods of an `apps/v1` workload. Pods of other owners that match its selector are ignored.
     pub async fn classify_workload(&self, namespace: &str, name: &str, live: &Workload) -> Option<PodState> {
-        let selector = Selector::try_from(live.selector.clone()).ok()?.to_string();
-        let is_own = |pod: &Pod| {
-            let replica_set = pod.labels().get("pod-template-hash").map(|hash| format!("{name}-{hash}"));
-            let mut owners = pod.owner_references().iter();
-            owners.any(|owner| owner.uid == live.uid || Some(&owner.name) == replica_set.as_ref())
-        };
-        self.classify_pods(namespace, &self.list_pods(namespace, &selector, is_own).await?).await
+        let set = PodSet::of_workload(namespace, name, live)?;
+        self.classify_pods(namespace, &self.list_pods(namespace, &set.selector, |pod| set.owns(pod)).await?).await
     }
 
     /// Returns the most severe state of the pods of the objects that are not ready.
@@ -137,7 +129,13 @@ impl PodClassifier<'_> {
         unready: Vec<&LiveObject>,
         may_read: impl Fn(&AssignedWorkload) -> bool,
     ) -> Option<PodState> {
-        let mut managed: Vec<_> = unready.iter().flat_map(|live| managed_workloads(&live.value.unpack())).collect();
+        let mut managed = Vec::new();
+        for live in &unready {
+            let object = live.value.unpack();
+            if object["kind"] != "Application" || is_synced_application(&object) {
+                managed.extend(managed_workloads(&object));
+            }
+        }
         managed.retain(may_read);
         managed.truncate(MAX_MANAGED_WORKLOADS);
         let mut worst = None;
@@ -236,27 +234,6 @@ fn has_failed(live: &LiveObject) -> bool {
 
 fn is_synced_application(object: &Value) -> bool {
     string_at(object, "/kind") == "Application" && string_at(object, "/status/sync/status") == "Synced"
-}
-
-/// Returns the `apps/v1` workloads in the status of a synced Argo CD `Application`, or in a Flux inventory.
-fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
-    let argo_cd = items_at(object, "/status/resources")
-        .filter(|_| is_synced_application(object))
-        .map(|item| ["/namespace", "/name", "/group", "/kind"].map(|path| string_at(item, path)));
-    let flux = items_at(object, "/status/inventory/entries")
-        .filter_map(|item| <[&str; 4]>::try_from(string_at(item, "/id").split('_').collect::<Vec<_>>()).ok());
-    let workloads = argo_cd.chain(flux).filter_map(|[namespace, name, group, kind]| {
-        let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok().filter(|_| group == "apps")?;
-        Some(AssignedWorkload { kind, namespace: namespace.to_owned(), name: name.to_owned(), images: BTreeMap::new() })
-    });
-    workloads.collect()
-}
-
-/// Returns the label selector of an object's pods, from its spec or from the status that an autoscaler reads.
-fn find_selector(object: &Value) -> Option<String> {
-    let in_spec = pod_selector(object).and_then(|selector| Selector::try_from(selector).ok());
-    let in_status = ["/status/selector", "/status/labelSelector"].map(|path| string_at(object, path).to_owned());
-    in_spec.map(|selector| selector.to_string()).into_iter().chain(in_status).find(|selector| !selector.is_empty())
 }
 
 #[cfg(test)]

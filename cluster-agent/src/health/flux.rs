@@ -39,9 +39,13 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
             consumers.iter().filter(|consumer| consumer["kind"] == "HelmChart").map(qualified_name).collect();
         let summarize = |mut item: DynamicObject| {
             item.metadata.managed_fields = None;
-            // The inventory lists every object that a consumer has applied.
-            if let Some(status) = item.data.get_mut("status").and_then(Value::as_object_mut) {
-                status.remove("inventory");
+            // The inventory lists every object that a consumer has applied. Only its workloads and namespaces matter.
+            if let Some(entries) = item.data.pointer_mut("/status/inventory/entries").and_then(Value::as_array_mut) {
+                let mut namespaces = BTreeSet::new();
+                entries.retain(|entry| {
+                    let id = string_at(entry, "/id");
+                    namespaces.insert(id.split('_').next().map(str::to_owned)) || id.contains("_apps_")
+                });
             }
             let mut object = serde_json::to_value(item).ok()?;
             // List items have no `apiVersion` or `kind`.

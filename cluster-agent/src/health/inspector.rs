@@ -4,14 +4,13 @@
 use cel_health::Health as CelHealth;
 use crds::{HealthCheckExpr, ObjectRef};
 use k8s_openapi::api::storage::v1::StorageClass;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
-use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::causes::{CauseFinder, PodOwner};
 use super::custom_checks::CheckRunner;
+use super::footprint::{Footprint, pod_selector};
 use super::live_objects::{LiveObject, LiveObjects};
 use super::readiness::rules::builtin::class_if_awaiting_consumer;
 use super::readiness::{self, Readiness, integer_at, items_at, string_at};
@@ -61,14 +60,19 @@ impl Inspector {
         if kind.has_status || readiness == Readiness::Ready {
             readiness = wait_for_controller(&value, readiness);
         }
+        let mut footprint = Footprint::of_object(&value);
         if readiness == Readiness::Ready && flux::is_source(&value) {
-            readiness = flux::assess_consumers(&value, &flux::list_consumers(&self.client, &value).await?);
+            let consumers = flux::list_consumers(&self.client, &value).await?;
+            readiness = flux::assess_consumers(&value, &consumers);
+            for consumer in &consumers {
+                footprint.add(&Footprint::of_object(consumer));
+            }
         }
         if !readiness.is_ready_or_unchecked() {
             readiness = self.diagnose_object(&value, readiness).await;
         }
         let is_partial = health.is_some_and(|health| health.observation.partial);
-        Ok(LiveObject { is_partial, ..LiveObject::new(value, readiness) })
+        Ok(LiveObject { is_partial, footprint, ..LiveObject::new(value, readiness) })
     }
 
     /// Checks whether an unready object is legitimately waiting, and otherwise adds the cause. Failed lookups leave the
@@ -133,13 +137,6 @@ fn wait_for_controller(object: &Value, readiness: Readiness) -> Readiness {
         return Readiness::InProgress("waiting for the controller to observe the change".to_owned());
     }
     readiness
-}
-
-/// Returns an object's pod selector, if any. A Service's selector has a different form and selects pods that it does
-/// not own.
-pub(super) fn pod_selector(object: &Value) -> Option<LabelSelector> {
-    let selector = LabelSelector::deserialize(object.pointer("/spec/selector")?).ok()?;
-    (selector.match_labels.is_some() || selector.match_expressions.is_some()).then_some(selector)
 }
 
 /// Derives the readiness of an unused PVC from its storage class. Returns `None` if the class is inconclusive.

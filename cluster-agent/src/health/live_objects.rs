@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use crds::ObjectRef;
 use serde_json::Value;
 
+use super::footprint::Footprint;
 use super::readiness::Readiness;
 use crate::cluster::objects::is_terminating;
 use crate::common::packed::PackedJson;
@@ -22,6 +23,8 @@ pub struct LiveObject {
     pub readiness: Readiness,
     /// True if the object is ready although some pods run an older template.
     pub is_partial: bool,
+    /// What the object deploys.
+    pub footprint: Footprint,
     /// The first comparison with a desired state. A reconcile needs the same one many times.
     pub comparison: OnceLock<Comparison>,
 }
@@ -46,6 +49,7 @@ impl LiveObject {
             value: PackedJson::new(value),
             readiness,
             is_partial: false,
+            footprint: Footprint::default(),
             comparison: OnceLock::new(),
         }
     }

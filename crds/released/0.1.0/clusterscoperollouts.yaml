@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+c18c14fa
+    rollout.example.com/release: 0.1.0+fdd5b68f
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -70,7 +70,7 @@ spec:
             properties:
               analysis:
                 description: |-
-                  The metrics that are measured during each pause and the soak, and their success conditions. If unset, the
+                  The metrics that are measured on each updated cluster, and their success conditions. If unset, the
                   controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it restarts
                   the current pause.
                 nullable: true
@@ -95,10 +95,23 @@ spec:
                           The labels that an alert must have, with exact values, for example {severity: critical}. A matching alert
                           applies if its clusterLabel names an updated cluster and it started firing after that cluster was assigned the
                           revision, or if its rollout label names this rollout and it started firing after the run started. Such an alert
-                          fails the gate at any point in the run, regardless of failureLimit. 1 to 16 entries.
+                          fails the gate at any point in the run, regardless of failureLimit. An older alert that still fires holds the
+                          gate. An alert whose rollout or namespace label names something else has no effect, unless that label is matched
+                          here. 1 to 16 entries.
                         maxProperties: 16
                         minProperties: 1
                         type: object
+                      namespaces:
+                        description: |-
+                          The namespaces whose alerts apply, in addition to those that the release deploys to. Use ["*"] for a release that
+                          can break every namespace, such as a network plugin. At most 32.
+                        items:
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^([*]|[-a-z0-9]+)$
+                          type: string
+                        maxItems: 32
+                        type: array
                       watchdog:
                         description: |-
                           An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
@@ -153,14 +166,6 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
-                  background:
-                    description: |-
-                      Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
-                      run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
-                      starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
-                      pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
-                    nullable: true
-                    type: boolean
                   compare:
                     description: |-
                       Compares the success rate of the updated clusters with that of a control group over the same period. A revision
@@ -192,8 +197,9 @@ spec:
                   failureLimit:
                     description: |-
                       The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
-                      metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
-                      Defaults to 0, so the first failed measurement fails the gate.
+                      metrics. One more failure fails the gate and starts the rollback. Ten consecutive passes reset the count. A step
+                      never passes on a failed last measurement. 0 to 1000. Defaults to 2 for queries and web checks in metrics, and
+                      to 0 for successRate and compare, which fail only on statistical evidence.
                     format: int64
                     maximum: 1000.0
                     minimum: 0.0
@@ -471,8 +477,9 @@ spec:
                     x-kubernetes-list-type: map
                   minSamples:
                     description: |-
-                      The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-                      effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                      The minimum number of measurements with data for each metric before the run continues. The
+                      effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+                      1000. Defaults to 1.
                     format: int64
                     maximum: 1000.0
                     minimum: 1.0
@@ -530,27 +537,30 @@ spec:
                       applies (gates.successRate, at least 99.5% unless configured otherwise).
                     nullable: true
                     properties:
-                      confidence:
-                        description: The confidence level for evaluating a success rate.
+                      convention:
+                        description: The metric and label names with which a workload's requests are counted.
                         enum:
-                        - 90%
-                        - 95%
-                        - 99%
+                        - Prometheus
+                        - OpenTelemetry
+                        - Micrometer
+                        - Istio
+                        - Linkerd
                         nullable: true
                         type: string
                       good:
                         description: |-
                           A PromQL query that counts the successful requests in the window and returns one series. These placeholders are
-                          substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{revision}}`, `{{labels.KEY}}` (a label of the
-                          MemberCluster) and `{{window}}` (the time since the cluster became healthy). Defaults to gates.successRate.good
-                          of the controller's configuration.
+                          substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{pods}}` (a regular expression for the workload's
+                          pod names), `{{revision}}`, `{{labels.KEY}}` (a label of the MemberCluster) and `{{window}}` (the last two minutes
+                          or intervals, but nothing from before the cluster became healthy). An empty result counts as zero. Defaults to
+                          the query of the convention, or to gates.successRate.good of the controller's configuration.
                         maxLength: 2048
                         minLength: 1
                         nullable: true
                         type: string
                       minRequests:
                         description: |-
-                          The minimum number of requests that a measurement needs; with fewer, it has no data. 1 to 1000000000. Defaults
+                          The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
                           to the controller's configured value, which is 100 unless overridden.
                         format: int64
                         maximum: 1000000000.0
@@ -573,16 +583,59 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      workloads:
+                        description: |-
+                          The workloads whose requests are measured, each separately. All of them must serve requests. Defaults to those
+                          workloads of the payload that serve requests. Required if the payload has no workload, or deploys through
+                          Argo CD or Flux. At most 32.
+                        items:
+                          description: A workload whose requests are measured.
+                          properties:
+                            kind:
+                              description: |-
+                                The kind, which determines the names of the pods: Deployment, StatefulSet, DaemonSet, Rollout (Argo), CloneSet
+                                (OpenKruise) or KnativeService.
+                              enum:
+                              - Deployment
+                              - StatefulSet
+                              - DaemonSet
+                              - Rollout
+                              - CloneSet
+                              - KnativeService
+                              type: string
+                            name:
+                              description: The name of the workload.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[-.a-z0-9]+$
+                              type: string
+                            namespace:
+                              description: The namespace of the workload in each cluster.
+                              maxLength: 63
+                              minLength: 1
+                              pattern: ^[-a-z0-9]+$
+                              type: string
+                          required:
+                          - kind
+                          - name
+                          - namespace
+                          type: object
+                        maxItems: 32
+                        type: array
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .good
                       message: good and total must be set together; omit both to use the controller's default queries
                       reason: FieldValueInvalid
                       rule: has(self.good) == has(self.total)
+                    - fieldPath: .convention
+                      message: set either convention, or good and total
+                      reason: FieldValueInvalid
+                      rule: '!(has(self.convention) && has(self.good))'
                   templates:
                     description: |-
                       The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
-                      TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData, maxPause and background
+                      TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData and maxPause
                       override the values in the templates. from, prometheus and queryLanguage apply to the templates that set neither
                       from nor prometheus. A run pins its templates when it starts, and does not start while one is missing (reason
                       TemplateMissing). At most 8.
@@ -603,6 +656,12 @@ spec:
                     x-kubernetes-list-map-keys:
                     - templateName
                     x-kubernetes-list-type: map
+                  timerOnly:
+                    description: |-
+                      Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
+                      reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+                      Defaults to false.
+                    type: boolean
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .prometheus
@@ -613,14 +672,10 @@ spec:
                   message: compare must not be set when from is Member; it requires one Prometheus with metrics for both groups
                   reason: FieldValueInvalid
                   rule: '!(has(self.from) && self.from == ''Member'' && has(self.compare))'
-                - fieldPath: .from
-                  message: when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have
+                - fieldPath: .timerOnly
+                  message: timerOnly must not be combined with templates, successRate, compare, metrics or alerts
                   reason: FieldValueInvalid
-                  rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.templates) || has(self.metrics) && size(self.metrics) > 0))'
-                - fieldPath: .background
-                  message: background requires metrics when compare is set, because successRate is then measured only during pauses
-                  reason: FieldValueInvalid
-                  rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+                  rule: '!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))'
                 - fieldPath: .metrics
                   message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
                   reason: FieldValueInvalid
@@ -1121,7 +1176,7 @@ spec:
                         description: |-
                           The time that all clusters must stay healthy before the rollout has Succeeded, in seconds. The soak ends the
                           final step, after any pause and approval of that step. 0 to 2592000 (30 days). Defaults to the longest pause in
-                          steps.
+                          steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
                         format: int64
                         maximum: 2592000.0
                         minimum: 0.0
@@ -1222,11 +1277,11 @@ spec:
                     pattern: ^(100|[1-9]?[0-9])%$
                     x-kubernetes-int-or-string: true
                   minReadySeconds:
-                    default: 0
+                    default: 5
                     description: |-
                       The minimum time that a cluster must be continuously healthy before it counts as healthy, in seconds. Until then
                       it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it. 0 to 86399.
-                      Defaults to 0, so a cluster counts as soon as it is healthy.
+                      Defaults to 5, which catches a container that has no readiness probe and exits at once.
                     format: int64
                     maximum: 86399.0
                     minimum: 0.0
@@ -1310,8 +1365,8 @@ spec:
                       properties:
                         analysis:
                           description: |-
-                            The analysis for the clusters of this stage, which replaces spec.analysis except for its args. Requires a soak
-                            or a step with a pause. Defaults to spec.analysis.
+                            The analysis for the clusters of this stage, which replaces spec.analysis except for its args. Defaults to
+                            spec.analysis.
                           nullable: true
                           properties:
                             alerts:
@@ -1334,10 +1389,23 @@ spec:
                                     The labels that an alert must have, with exact values, for example {severity: critical}. A matching alert
                                     applies if its clusterLabel names an updated cluster and it started firing after that cluster was assigned the
                                     revision, or if its rollout label names this rollout and it started firing after the run started. Such an alert
-                                    fails the gate at any point in the run, regardless of failureLimit. 1 to 16 entries.
+                                    fails the gate at any point in the run, regardless of failureLimit. An older alert that still fires holds the
+                                    gate. An alert whose rollout or namespace label names something else has no effect, unless that label is matched
+                                    here. 1 to 16 entries.
                                   maxProperties: 16
                                   minProperties: 1
                                   type: object
+                                namespaces:
+                                  description: |-
+                                    The namespaces whose alerts apply, in addition to those that the release deploys to. Use ["*"] for a release that
+                                    can break every namespace, such as a network plugin. At most 32.
+                                  items:
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^([*]|[-a-z0-9]+)$
+                                    type: string
+                                  maxItems: 32
+                                  type: array
                                 watchdog:
                                   description: |-
                                     An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
@@ -1392,14 +1460,6 @@ spec:
                               x-kubernetes-list-map-keys:
                               - name
                               x-kubernetes-list-type: map
-                            background:
-                              description: |-
-                                Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
-                                run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
-                                starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
-                                pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
-                              nullable: true
-                              type: boolean
                             compare:
                               description: |-
                                 Compares the success rate of the updated clusters with that of a control group over the same period. A revision
@@ -1431,8 +1491,9 @@ spec:
                             failureLimit:
                               description: |-
                                 The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
-                                metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
-                                Defaults to 0, so the first failed measurement fails the gate.
+                                metrics. One more failure fails the gate and starts the rollback. Ten consecutive passes reset the count. A step
+                                never passes on a failed last measurement. 0 to 1000. Defaults to 2 for queries and web checks in metrics, and
+                                to 0 for successRate and compare, which fail only on statistical evidence.
                               format: int64
                               maximum: 1000.0
                               minimum: 0.0
@@ -1710,8 +1771,9 @@ spec:
                               x-kubernetes-list-type: map
                             minSamples:
                               description: |-
-                                The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
-                                effective minimum is never lower than the number of intervals that fit into the pause. 1 to 1000. Defaults to 1.
+                                The minimum number of measurements with data for each metric before the run continues. The
+                                effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
+                                1000. Defaults to 1.
                               format: int64
                               maximum: 1000.0
                               minimum: 1.0
@@ -1769,27 +1831,30 @@ spec:
                                 applies (gates.successRate, at least 99.5% unless configured otherwise).
                               nullable: true
                               properties:
-                                confidence:
-                                  description: The confidence level for evaluating a success rate.
+                                convention:
+                                  description: The metric and label names with which a workload's requests are counted.
                                   enum:
-                                  - 90%
-                                  - 95%
-                                  - 99%
+                                  - Prometheus
+                                  - OpenTelemetry
+                                  - Micrometer
+                                  - Istio
+                                  - Linkerd
                                   nullable: true
                                   type: string
                                 good:
                                   description: |-
                                     A PromQL query that counts the successful requests in the window and returns one series. These placeholders are
-                                    substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{revision}}`, `{{labels.KEY}}` (a label of the
-                                    MemberCluster) and `{{window}}` (the time since the cluster became healthy). Defaults to gates.successRate.good
-                                    of the controller's configuration.
+                                    substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{pods}}` (a regular expression for the workload's
+                                    pod names), `{{revision}}`, `{{labels.KEY}}` (a label of the MemberCluster) and `{{window}}` (the last two minutes
+                                    or intervals, but nothing from before the cluster became healthy). An empty result counts as zero. Defaults to
+                                    the query of the convention, or to gates.successRate.good of the controller's configuration.
                                   maxLength: 2048
                                   minLength: 1
                                   nullable: true
                                   type: string
                                 minRequests:
                                   description: |-
-                                    The minimum number of requests that a measurement needs; with fewer, it has no data. 1 to 1000000000. Defaults
+                                    The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
                                     to the controller's configured value, which is 100 unless overridden.
                                   format: int64
                                   maximum: 1000000000.0
@@ -1812,16 +1877,59 @@ spec:
                                   minLength: 1
                                   nullable: true
                                   type: string
+                                workloads:
+                                  description: |-
+                                    The workloads whose requests are measured, each separately. All of them must serve requests. Defaults to those
+                                    workloads of the payload that serve requests. Required if the payload has no workload, or deploys through
+                                    Argo CD or Flux. At most 32.
+                                  items:
+                                    description: A workload whose requests are measured.
+                                    properties:
+                                      kind:
+                                        description: |-
+                                          The kind, which determines the names of the pods: Deployment, StatefulSet, DaemonSet, Rollout (Argo), CloneSet
+                                          (OpenKruise) or KnativeService.
+                                        enum:
+                                        - Deployment
+                                        - StatefulSet
+                                        - DaemonSet
+                                        - Rollout
+                                        - CloneSet
+                                        - KnativeService
+                                        type: string
+                                      name:
+                                        description: The name of the workload.
+                                        maxLength: 253
+                                        minLength: 1
+                                        pattern: ^[-.a-z0-9]+$
+                                        type: string
+                                      namespace:
+                                        description: The namespace of the workload in each cluster.
+                                        maxLength: 63
+                                        minLength: 1
+                                        pattern: ^[-a-z0-9]+$
+                                        type: string
+                                    required:
+                                    - kind
+                                    - name
+                                    - namespace
+                                    type: object
+                                  maxItems: 32
+                                  type: array
                               type: object
                               x-kubernetes-validations:
                               - fieldPath: .good
                                 message: good and total must be set together; omit both to use the controller's default queries
                                 reason: FieldValueInvalid
                                 rule: has(self.good) == has(self.total)
+                              - fieldPath: .convention
+                                message: set either convention, or good and total
+                                reason: FieldValueInvalid
+                                rule: '!(has(self.convention) && has(self.good))'
                             templates:
                               description: |-
                                 The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
-                                TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData, maxPause and background
+                                TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData and maxPause
                                 override the values in the templates. from, prometheus and queryLanguage apply to the templates that set neither
                                 from nor prometheus. A run pins its templates when it starts, and does not start while one is missing (reason
                                 TemplateMissing). At most 8.
@@ -1842,6 +1950,12 @@ spec:
                               x-kubernetes-list-map-keys:
                               - templateName
                               x-kubernetes-list-type: map
+                            timerOnly:
+                              description: |-
+                                Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
+                                reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+                                Defaults to false.
+                              type: boolean
                           type: object
                           x-kubernetes-validations:
                           - fieldPath: .prometheus
@@ -1852,14 +1966,10 @@ spec:
                             message: compare must not be set when from is Member; it requires one Prometheus with metrics for both groups
                             reason: FieldValueInvalid
                             rule: '!(has(self.from) && self.from == ''Member'' && has(self.compare))'
-                          - fieldPath: .from
-                            message: when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have
+                          - fieldPath: .timerOnly
+                            message: timerOnly must not be combined with templates, successRate, compare, metrics or alerts
                             reason: FieldValueInvalid
-                            rule: '!(has(self.from) && self.from == ''Member'') || (has(self.successRate) ? has(self.successRate.good) : (has(self.templates) || has(self.metrics) && size(self.metrics) > 0))'
-                          - fieldPath: .background
-                            message: background requires metrics when compare is set, because successRate is then measured only during pauses
-                            reason: FieldValueInvalid
-                            rule: '!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))'
+                            rule: '!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))'
                           - fieldPath: .metrics
                             message: the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare
                             reason: FieldValueInvalid
@@ -1955,7 +2065,8 @@ spec:
                         soak:
                           description: |-
                             The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
-                            such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps.
+                            such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. A stage with an
+                            analysis and no pause soaks for 60s if this is unset or 0.
                           maximum: 2592000.0
                           minimum: 0.0
                           nullable: true
@@ -2032,10 +2143,6 @@ spec:
                         message: 'a stage requires targetClusters or clusterSelector; to match all remaining clusters, use matchExpressions: [{key: rollout.example.com/member, operator: Exists}]'
                         reason: FieldValueRequired
                         rule: (has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector)
-                      - fieldPath: .soak
-                        message: a stage with its own analysis requires a soak or a step with a pause, during which the analysis is measured
-                        reason: FieldValueRequired
-                        rule: '!has(self.analysis) || (has(self.soak) && (type(self.soak) in [int] ? self.soak > 0 : duration(self.soak) > duration(''0s''))) || (has(self.steps) && self.steps.exists(step, has(step.pause) && (type(step.pause) in [int] ? step.pause > 0 : duration(step.pause) > duration(''0s''))))'
                     maxItems: 16
                     minItems: 1
                     type: array
@@ -2642,6 +2749,9 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              restoring:
+                description: Whether the run returns clusters to the accepted revision after the spec was reverted. No policy blocks such a run.
+                type: boolean
               revision:
                 description: The revision (payload hash) of the current run.
                 maxLength: 64

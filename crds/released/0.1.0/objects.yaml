@@ -3208,7 +3208,7 @@ spec:
       steps:
       - pause: 1
         setWeight: 50
-    progressDeadlineSeconds: 5
+    progressDeadlineSeconds: 10
   targetClusters:
   - prod-us-east
   - prod-us-west
@@ -3242,7 +3242,7 @@ spec:
       steps:
       - pause: 1
         setWeight: 50
-    progressDeadlineSeconds: 5
+    progressDeadlineSeconds: 10
   targetClusters:
   - prod-us-east
   - prod-us-west
@@ -3896,7 +3896,6 @@ metadata:
   name: object-de9754f354d4
 spec:
   analysis:
-    background: true
     interval: 5
   rolloutStrategy:
     canary:

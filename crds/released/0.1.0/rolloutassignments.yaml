@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4a43a2bb
+    rollout.example.com/release: 0.1.0+dea1833c
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -776,6 +776,9 @@ spec:
                       Whether the inherited previous state is valid, because the cluster still runs what the deleted rollout applied.
                       Set only with Observe.
                     type: boolean
+                  lacksReadinessProbe:
+                    description: Whether a workload has no readiness probe, so that its pods are ready as soon as they start.
+                    type: boolean
                   matchesPayload:
                     description: Whether applying the assigned objects would change no value. Set only for manifests with Observe.
                     type: boolean
@@ -795,15 +798,33 @@ spec:
                     description: The state of the pods of a workload that is no longer healthy, from the least to the most severe.
                     enum:
                     - Disrupted
+                    - Restarted
                     - Evicted
                     - Unready
                     - Crashing
+                    - CrashLooping
                     nullable: true
                     type: string
                   ready:
                     description: The number of ready pods.
                     format: int32
                     type: integer
+                  recentCrash:
+                    description: The container that crashed most often at this revision, until it has run long enough to be trusted again.
+                    nullable: true
+                    properties:
+                      count:
+                        description: The number of its crashes that count against the revision.
+                        format: int32
+                        type: integer
+                      message:
+                        description: The pod, the container and the exit code.
+                        maxLength: 1024
+                        type: string
+                    required:
+                    - count
+                    - message
+                    type: object
                   rewritten:
                     additionalProperties:
                       type: string
@@ -829,6 +850,13 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
+                  targetNamespaces:
+                    description: The namespaces that the Argo CD and Flux objects deploy to. The single entry "*" stands for more than 64.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 64
+                    type: array
                   uid:
                     description: The workload's metadata.uid.
                     maxLength: 64

@@ -11,6 +11,9 @@ use crate::{Check, Verdict};
 pub struct MemberQuery {
     /// A globally unique ID, which is returned with the results.
     pub id: String,
+    /// Identifies the rollouts that share a concurrency limit for queries to Prometheus.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub tenant: String,
     /// The evaluation time of all queries, in milliseconds since the Unix epoch.
     pub at_millis: i64,
     /// The timeout in milliseconds. Later results are discarded.

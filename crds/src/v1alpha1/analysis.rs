@@ -1,4 +1,4 @@
-//! `spec.analysis`: the metrics that are measured during a pause, and their success conditions.
+//! `spec.analysis`: the metrics that are measured on updated clusters, and their success conditions.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,18 +11,18 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::duration::{Seconds, duration_schema, interval_schema};
 use super::metric::Metric;
 
-/// The metrics that are measured during each pause and the soak, and the conditions that they must meet for the run to
-/// continue.
+/// The metrics that are measured on each updated cluster from the time it is healthy. A failure rolls the run back at
+/// any time, and each pause and soak ends only when they pass. A stage that has an analysis but neither a pause nor a
+/// soak soaks for 60s.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.prometheus))").message("prometheus must not be set when from is Member; each agent queries its own --prometheus-url").reason(Reason::FieldValueInvalid).field_path(".prometheus"))]
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.compare))").message("compare must not be set when from is Member; it requires one Prometheus with metrics for both groups").reason(Reason::FieldValueInvalid).field_path(".compare"))]
-#[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member') || (has(self.successRate) ? has(self.successRate.good) : (has(self.templates) || has(self.metrics) && size(self.metrics) > 0))").message("when from is Member, set successRate.good and successRate.total, or use metrics without successRate; the default queries may use a label that the cluster's own Prometheus does not have").reason(Reason::FieldValueInvalid).field_path(".from"))]
-#[x_kube(validation = Rule::new("!(has(self.background) && self.background && has(self.compare) && (!has(self.metrics) || size(self.metrics) == 0))").message("background requires metrics when compare is set, because successRate is then measured only during pauses").reason(Reason::FieldValueInvalid).field_path(".background"))]
+#[x_kube(validation = Rule::new("!(has(self.timerOnly) && self.timerOnly && (has(self.templates) || has(self.successRate) || has(self.compare) || has(self.metrics) || has(self.alerts)))").message("timerOnly must not be combined with templates, successRate, compare, metrics or alerts").reason(Reason::FieldValueInvalid).field_path(".timerOnly"))]
 #[x_kube(validation = Rule::new("!(has(self.successRate) || has(self.compare)) || !has(self.metrics) || !self.metrics.exists(metric, metric.name in ['success-rate', 'success-rate-drop'])").message("the names success-rate and success-rate-drop are reserved for analysis.successRate and analysis.compare").reason(Reason::FieldValueInvalid).field_path(".metrics"))]
 pub struct Analysis {
     /// The RolloutAnalysisTemplates that are measured in addition to the metrics here. Their metrics are named
-    /// TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData, maxPause and background
+    /// TEMPLATE.METRIC. If set here, interval, initialDelay, failureLimit, minSamples, onNoData and maxPause
     /// override the values in the templates. from, prometheus and queryLanguage apply to the templates that set neither
     /// from nor prometheus. A run pins its templates when it starts, and does not start while one is missing (reason
     /// TemplateMissing). At most 8.
@@ -41,8 +41,7 @@ pub struct Analysis {
     /// The component that queries Prometheus. Hub: the controller. Member: the agent of each updated cluster queries
     /// its local Prometheus (the agent's --prometheus-url); use this when the hub cannot reach a Prometheus that has
     /// the clusters' metrics. With Member, every query is measured per cluster, prometheus and compare must be unset,
-    /// and successRate requires good and total, because the default queries may select the cluster by a label that its
-    /// local Prometheus does not have. Defaults to Hub.
+    /// and the default queries of successRate have no cluster label. Defaults to Hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<MeasuredFrom>,
     /// The language of the queries: PromQL, MetricsQL (VictoriaMetrics), or Other for any other dialect, including
@@ -79,14 +78,14 @@ pub struct Analysis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub initial_delay: Option<Seconds>,
-
     /// The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
-    /// metrics. One more failure fails the gate and starts the rollback. The count resets at each pause. 0 to 1000.
-    /// Defaults to 0, so the first failed measurement fails the gate.
+    /// metrics. One more failure fails the gate and starts the rollback. Ten consecutive passes reset the count. A step
+    /// never passes on a failed last measurement. 0 to 1000. Defaults to 2 for queries and web checks in metrics, and
+    /// to 0 for successRate and compare, which fail only on statistical evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1000))]
     pub failure_limit: Option<i64>,
-    /// The minimum number of conclusive (passed or failed) measurements of each metric before the run continues. The
+    /// The minimum number of measurements with data for each metric before the run continues. The
     /// effective minimum is never lower than the number of intervals that fit into the pause after initialDelay. 1 to
     /// 1000. Defaults to 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -103,12 +102,11 @@ pub struct Analysis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub max_pause: Option<Seconds>,
-    /// Whether metrics are also measured outside pauses, from the time the first updated cluster is healthy until the
-    /// run ends. If a metric fails more than failureLimit background measurements over the whole run, the rollback
-    /// starts immediately. Background measurements never advance a run, and missing data does not put it on hold; only
-    /// pauses do that. If compare is set, successRate is measured during pauses only. Defaults to false.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub background: Option<bool>,
+    /// Makes pauses and soaks plain timers, during which only health is checked. Use it for a change that no metric
+    /// reflects. It cannot be combined with anything to measure, and does not affect the analysis of a RolloutPolicy.
+    /// Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub timer_only: bool,
 }
 
 /// A reference to a RolloutAnalysisTemplate.
@@ -170,10 +168,17 @@ pub struct AlertGate {
     /// The labels that an alert must have, with exact values, for example {severity: critical}. A matching alert
     /// applies if its clusterLabel names an updated cluster and it started firing after that cluster was assigned the
     /// revision, or if its rollout label names this rollout and it started firing after the run started. Such an alert
-    /// fails the gate at any point in the run, regardless of failureLimit. 1 to 16 entries.
+    /// fails the gate at any point in the run, regardless of failureLimit. An older alert that still fires holds the
+    /// gate. An alert whose rollout or namespace label names something else has no effect, unless that label is matched
+    /// here. 1 to 16 entries.
     #[serde(rename = "match")]
     #[schemars(schema_with = "match_labels_schema")]
     pub labels: BTreeMap<String, String>,
+    /// The namespaces whose alerts apply, in addition to those that the release deploys to. Use `*` for a release that
+    /// can break every namespace, such as a network plugin. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 63), regex(pattern = "^([*]|[-a-z0-9]+)$")))]
+    pub namespaces: Vec<String>,
     /// The alert label that holds the cluster name. 1 to 128 letters, digits and underscores. Defaults to "cluster".
     #[serde(default = "default_cluster_label")]
     #[schemars(length(min = 1, max = 128), regex(pattern = "^[a-zA-Z_][a-zA-Z0-9_]*$"))]
@@ -229,15 +234,17 @@ pub struct PrometheusRef {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.good) == has(self.total)").message("good and total must be set together; omit both to use the controller's default queries").reason(Reason::FieldValueInvalid).field_path(".good"))]
+#[x_kube(validation = Rule::new("!(has(self.convention) && has(self.good))").message("set either convention, or good and total").reason(Reason::FieldValueInvalid).field_path(".convention"))]
 pub struct SuccessRate {
     /// The minimum success rate, from "0%" to "100%" with up to four decimal places. Defaults to the controller's
     /// configured value, which is "99.5%" unless overridden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minimum: Option<Percentage>,
     /// A PromQL query that counts the successful requests in the window and returns one series. These placeholders are
-    /// substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{revision}}`, `{{labels.KEY}}` (a label of the
-    /// MemberCluster) and `{{window}}` (the time since the cluster became healthy). Defaults to gates.successRate.good
-    /// of the controller's configuration.
+    /// substituted: `{{cluster}}`, `{{namespace}}`, `{{workload}}`, `{{pods}}` (a regular expression for the workload's
+    /// pod names), `{{revision}}`, `{{labels.KEY}}` (a label of the MemberCluster) and `{{window}}` (the last two minutes
+    /// or intervals, but nothing from before the cluster became healthy). An empty result counts as zero. Defaults to
+    /// the query of the convention, or to gates.successRate.good of the controller's configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub good: Option<String>,
@@ -246,17 +253,36 @@ pub struct SuccessRate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub total: Option<String>,
-    /// The minimum number of requests that a measurement needs; with fewer, it has no data. 1 to 1000000000. Defaults
+    /// The minimum number of requests for a verdict on a workload in a cluster. 1 to 1000000000. Defaults
     /// to the controller's configured value, which is 100 unless overridden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub min_requests: Option<i64>,
-    /// The confidence level for evaluating the success rate: 90%, 95% or 99%. If set, a measurement passes only if the
-    /// lower bound of its Wilson score interval is at or above the minimum, and fails only if the upper bound is below
-    /// the minimum. Otherwise there are too few requests to decide, and it is inconclusive. If unset, the measured rate
-    /// is compared with the minimum directly.
+    /// The instrumentation whose metric and label names the queries use: Prometheus, OpenTelemetry, Micrometer, Istio or
+    /// Linkerd. Defaults to the controller's configured value, which is Prometheus unless overridden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub confidence: Option<Confidence>,
+    pub convention: Option<MetricConvention>,
+    /// The workloads whose requests are measured, each separately. All of them must serve requests. Defaults to those
+    /// workloads of the payload that serve requests. Required if the payload has no workload, or deploys through
+    /// Argo CD or Flux. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub workloads: Vec<MeasuredWorkload>,
+}
+
+/// A workload whose requests are measured.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+pub struct MeasuredWorkload {
+    /// The kind, which determines the names of the pods: Deployment, StatefulSet, DaemonSet, Rollout (Argo), CloneSet
+    /// (OpenKruise) or KnativeService.
+    #[schemars(extend("enum" = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "CloneSet", "KnativeService"]))]
+    pub kind: String,
+    /// The namespace of the workload in each cluster.
+    #[schemars(length(min = 1, max = 63), regex(pattern = "^[-a-z0-9]+$"))]
+    pub namespace: String,
+    /// The name of the workload.
+    #[schemars(length(min = 1, max = 253), regex(pattern = "^[-.a-z0-9]+$"))]
+    pub name: String,
 }
 
 /// A comparison of the updated clusters with a control group.
@@ -280,29 +306,20 @@ pub enum ControlGroup {
     NotYetUpdated,
 }
 
-/// The confidence level for evaluating a success rate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum Confidence {
-    /// 90% confidence.
-    #[serde(rename = "90%")]
-    P90,
-    /// 95% confidence.
-    #[serde(rename = "95%")]
-    P95,
-    /// 99% confidence.
-    #[serde(rename = "99%")]
-    P99,
-}
-
-impl Confidence {
-    /// Returns the value used in the spec.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::P90 => "90%",
-            Self::P95 => "95%",
-            Self::P99 => "99%",
-        }
-    }
+/// The metric and label names with which a workload's requests are counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum MetricConvention {
+    /// The counter `http_requests_total`, with the label `code`.
+    #[default]
+    Prometheus,
+    /// The histogram `http_server_request_duration_seconds`.
+    OpenTelemetry,
+    /// The timer `http_server_requests_seconds` of Spring Boot and Quarkus.
+    Micrometer,
+    /// The counter `istio_requests_total` of the sidecar.
+    Istio,
+    /// The counter `response_total` of the proxy.
+    Linkerd,
 }
 
 /// What to do when a pause ends without data.

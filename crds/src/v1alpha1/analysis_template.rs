@@ -57,6 +57,10 @@ impl JsonSchema for RolloutAnalysisTemplateSpec {
         let mut args = schema["properties"]["args"].take();
         if let Some(fields) = schema["properties"].as_object_mut() {
             fields.remove("templates");
+            fields.remove("timerOnly");
+        }
+        if let Some(rules) = schema["x-kubernetes-validations"].as_array_mut() {
+            rules.retain(|rule| rule["fieldPath"] != ".timerOnly");
         }
         allow_arguments(&mut schema);
         args["description"] = json!("The arguments that the template takes. At most 32.");
@@ -81,7 +85,7 @@ fn allow_arguments(schema: &mut Value) {
         }
     }
     for validation in schema.get_mut("x-kubernetes-validations").and_then(Value::as_array_mut).into_iter().flatten() {
-        let rule = validation["rule"].as_str().unwrap_or_default().replace("has(self.templates) || ", "");
+        let rule = validation["rule"].as_str().unwrap_or_default();
         validation["rule"] = json!(rule.replace("|| (duration(self)", "|| self.startsWith('{{') || (duration(self)"));
     }
     if let Some(fields) = schema.get_mut("properties").and_then(Value::as_object_mut) {

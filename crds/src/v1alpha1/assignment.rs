@@ -422,10 +422,21 @@ pub struct WorkloadObservation {
     pub available: i32,
     /// Whether the workload is healthy according to its own status.
     pub healthy: bool,
-    /// The state of the pods, if the workload was healthy at this revision and no longer is: Disrupted, Evicted, Unready
-    /// or Crashing. Unset if the pods cannot be found or do not explain the workload's status.
+    /// The state of the pods, if the workload was healthy at this revision and no longer is: Disrupted, Restarted,
+    /// Evicted, Unready or Crashing. CrashLooping is reported at any time. Unset if the pods cannot be found or do not
+    /// explain the workload's status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_state: Option<PodState>,
+    /// The container that crashed most often at this revision, until it has run long enough to be trusted again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent_crash: Option<Box<pod_state::RecentCrash>>,
+    /// Whether a workload has no readiness probe, so that its pods are ready as soon as they start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_readiness_probe: bool,
+    /// The namespaces that the Argo CD and Flux objects deploy to. The single entry "*" stands for more than 64.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(max = 63)))]
+    pub target_namespaces: Vec<String>,
     /// Whether the objects are installed and healthy, apart from new objects of the core API group, such as ConfigMaps.
     /// Set only for manifests and fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

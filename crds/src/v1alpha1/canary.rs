@@ -17,7 +17,7 @@ pub struct Canary {
     pub steps: Vec<Step>,
     /// The time that all clusters must stay healthy before the rollout has Succeeded, in seconds. The soak ends the
     /// final step, after any pause and approval of that step. 0 to 2592000 (30 days). Defaults to the longest pause in
-    /// steps.
+    /// steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 2_592_000))]
     pub soak_seconds: Option<i64>,

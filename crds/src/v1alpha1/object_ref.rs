@@ -64,8 +64,7 @@ impl fmt::Display for ObjectRef {
     }
 }
 
-/// The API groups and kinds of objects that serve requests or manage workloads that do. Request metrics are meaningful
-/// only for a rollout that contains one of them.
+/// The API groups and kinds of objects that serve requests or manage workloads that do.
 const SERVING_KINDS: [(&str, &str); 11] = [
     ("apps", "Deployment"),
     ("apps", "StatefulSet"),
@@ -81,6 +80,15 @@ const SERVING_KINDS: [(&str, &str); 11] = [
 ];
 
 impl ObjectRef {
+    /// Returns true if Argo CD or Flux deploys other objects on behalf of this one, possibly to other namespaces.
+    pub fn deploys_other_objects(&self) -> bool {
+        match self.group() {
+            "argoproj.io" => matches!(self.kind.as_str(), "Application" | "ApplicationSet"),
+            "source.toolkit.fluxcd.io" | "kustomize.toolkit.fluxcd.io" | "helm.toolkit.fluxcd.io" => true,
+            _ => false,
+        }
+    }
+
     /// Returns true if objects of this kind serve requests or manage workloads that do.
     pub fn serves_requests(&self) -> bool {
         SERVING_KINDS.contains(&(self.group(), self.kind.as_str()))

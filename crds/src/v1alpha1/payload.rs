@@ -89,15 +89,13 @@ impl Payload {
         }
     }
 
-    /// Returns true if request metrics are meaningful for the payload, because it contains a workload or an object that
-    /// manages one. This is assumed if the objects are no longer known.
-    pub fn serves_requests(&self) -> bool {
-        let objects = match &self.content {
-            Content::Images(_) => &[][..],
+    /// Returns the objects of a manifests or fields payload. Empty for an images payload.
+    pub fn objects(&self) -> &[ObjectRef] {
+        match &self.content {
+            Content::Images(_) => &[],
             Content::Manifests(manifests) => &manifests.objects,
             Content::Fields(fields) => std::slice::from_ref(&fields.object),
-        };
-        objects.is_empty() || objects.iter().any(ObjectRef::serves_requests)
+        }
     }
 
     /// Returns a copy with this `ifMissing`, which does not change the revision.

@@ -123,7 +123,7 @@ pub struct ClusterScopeRolloutSpec {
     /// pending approvals stay pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strategy_ref: Option<StrategyReference>,
-    /// The metrics that are measured during each pause and the soak, and their success conditions. If unset, the
+    /// The metrics that are measured on each updated cluster, and their success conditions. If unset, the
     /// controller's default gate applies, which requires a request success rate of at least 99.5%. Changing it restarts
     /// the current pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -283,8 +283,8 @@ pub struct RolloutStrategySpec {
     pub unhealthy_grace_period_seconds: i64,
     /// The minimum time that a cluster must be continuously healthy before it counts as healthy, in seconds. Until then
     /// it counts as updating. This time counts toward progressDeadlineSeconds and must be less than it. 0 to 86399.
-    /// Defaults to 0, so a cluster counts as soon as it is healthy.
-    #[serde(default)]
+    /// Defaults to 5, which catches a container that has no readiness probe and exits at once.
+    #[serde(default = "default_min_ready")]
     #[schemars(range(min = 0, max = 86_399))]
     pub min_ready_seconds: i64,
 }
@@ -395,7 +395,7 @@ impl Default for RolloutStrategySpec {
             max_unreachable: default_max_failures(),
             progress_deadline_seconds: default_progress_deadline(),
             unhealthy_grace_period_seconds: default_unhealthy_grace_period(),
-            min_ready_seconds: 0,
+            min_ready_seconds: default_min_ready(),
         }
     }
 }
@@ -421,6 +421,10 @@ fn default_max_failures() -> IntOrPercent {
 
 fn default_rollback_concurrency() -> IntOrPercent {
     IntOrPercent::Percent(100)
+}
+
+fn default_min_ready() -> i64 {
+    5
 }
 
 fn default_unhealthy_grace_period() -> i64 {

@@ -14,7 +14,6 @@ pub const IMPLICIT_STAGE: &str = "unmatched";
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.name != 'unmatched'").message("the name unmatched is reserved for the implicit last stage").reason(Reason::FieldValueInvalid).field_path(".name"))]
 #[x_kube(validation = Rule::new("(has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector)").message("a stage requires targetClusters or clusterSelector; to match all remaining clusters, use matchExpressions: [{key: rollout.example.com/member, operator: Exists}]").reason(Reason::FieldValueRequired).field_path(".clusterSelector"))]
-#[x_kube(validation = Rule::new("!has(self.analysis) || (has(self.soak) && (type(self.soak) in [int] ? self.soak > 0 : duration(self.soak) > duration('0s'))) || (has(self.steps) && self.steps.exists(step, has(step.pause) && (type(step.pause) in [int] ? step.pause > 0 : duration(step.pause) > duration('0s'))))").message("a stage with its own analysis requires a soak or a step with a pause, during which the analysis is measured").reason(Reason::FieldValueRequired).field_path(".soak"))]
 pub struct Stage {
     /// The name of the stage, as shown in the status, Events and metrics. A DNS label that is unique in the rollout.
     #[schemars(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
@@ -43,7 +42,8 @@ pub struct Stage {
     #[x_kube(validation = Rule::new("self.map(step, step.setWeight).isSorted()").message("setWeight must not decrease from one step to the next").reason(Reason::FieldValueInvalid))]
     pub steps: Vec<Step>,
     /// The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
-    /// such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps.
+    /// such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. A stage with an
+    /// analysis and no pause soaks for 60s if this is unset or 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub soak: Option<Seconds>,
@@ -58,8 +58,8 @@ pub struct Stage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("minimum" = 0, "pattern" = "^(100|[1-9]?[0-9])%$"))]
     pub max_failures: Option<IntOrPercent>,
-    /// The analysis for the clusters of this stage, which replaces spec.analysis except for its args. Requires a soak
-    /// or a step with a pause. Defaults to spec.analysis.
+    /// The analysis for the clusters of this stage, which replaces spec.analysis except for its args. Defaults to
+    /// spec.analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
 }

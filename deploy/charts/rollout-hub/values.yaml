@@ -69,8 +69,9 @@ gates:
   # What happens at the end of a pause if no metric source is configured: `Hold` puts the rollout on hold, and
   # `TimerOnly` continues without analysis.
   whenUnconfigured: Hold
-  # Default analysis for rollouts that define none: `{minimum: "99.5%", good: PROMQL, total: PROMQL, minRequests: 100}`.
-  # Both queries count requests and run against the first entry of `prometheus.sources`.
+  # Default analysis for rollouts that define none: `{minimum: "99.5%", minRequests: 100, convention: Prometheus}`. The
+  # other conventions are `OpenTelemetry`, `Micrometer`, `Istio` and `Linkerd`. `good` and `total` replace the built-in
+  # queries. They count requests, and run against the first entry of `prometheus.sources`.
   successRate: {}
   # Prometheus origins that rollouts may reference by address, for example `["https://prometheus.example.com:9090"]`.
   # They are queried without credentials. Reloaded without a restart.

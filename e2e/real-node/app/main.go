@@ -17,17 +17,23 @@ import (
 )
 
 var (
-	errorRatio = flag.Float64("error-ratio", 0, "fail this share of requests, from 0 to 1, in a seeded random order")
-	exitCode   = flag.Int("exit-code", -1, "exit with this code after --exit-after; -1 keeps running")
-	exitAfter  = flag.Duration("exit-after", 0, "time to serve requests before --exit-code applies")
-	allocate   = flag.Int("allocate-mib", 0, "use this much memory at startup")
-	unready    = flag.Bool("unready", false, "fail /ready with HTTP 503")
-	health     = flag.String("health", "ok", "the status that /health reports")
-	smokeTest  = flag.String("smoke-test", "", "request this /health URL instead of serving, and exit with 7 unless it is ok")
+	errorRatio    = flag.Float64("error-ratio", 0, "fail this share of requests, from 0 to 1, in a seeded random order")
+	errorsAfter   = flag.Duration("errors-after", 0, "time to serve requests before --error-ratio applies")
+	noMetrics     = flag.Bool("no-metrics", false, "export no series")
+	startDelay    = flag.Duration("start-delay", 0, "time before the server listens")
+	exitOnce      = flag.Bool("exit-once", false, "apply --exit-code only to the pod's first container, using a file in /state")
+	allocateAfter = flag.Duration("allocate-after", 0, "time to serve requests before --allocate-mib applies")
+	exitCode      = flag.Int("exit-code", -1, "exit with this code after --exit-after; -1 keeps running")
+	exitAfter     = flag.Duration("exit-after", 0, "time to serve requests before --exit-code applies")
+	allocate      = flag.Int("allocate-mib", 0, "use this much memory")
+	unready       = flag.Bool("unready", false, "fail /ready with HTTP 503")
+	health        = flag.String("health", "ok", "the status that /health reports")
+	smokeTest     = flag.String("smoke-test", "", "request this /health URL instead of serving, and exit with 7 unless it is ok")
 )
 
 var (
-	client = http.Client{Timeout: 30 * time.Second}
+	started = time.Now()
+	client  = http.Client{Timeout: 30 * time.Second}
 	// Global, so that the garbage collector keeps it.
 	allocated []byte
 
@@ -47,13 +53,11 @@ func main() {
 		}
 		return
 	}
-	allocated = bytes.Repeat([]byte{1}, *allocate<<20)
-	if *exitCode >= 0 {
-		if *exitAfter == 0 {
-			exit()
-		}
-		time.AfterFunc(*exitAfter, exit)
+	runAfter(*allocateAfter, func() { allocated = bytes.Repeat([]byte{1}, *allocate<<20) })
+	if *exitCode >= 0 && (!*exitOnce || os.Mkdir("/state/started", 0o700) == nil) {
+		runAfter(*exitAfter, exit)
 	}
+	time.Sleep(*startDelay)
 	// Traffic belongs to the workload and not to a release, so it is not a flag.
 	if rate, _ := strconv.Atoi(os.Getenv("REQUESTS_PER_SECOND")); rate > 0 {
 		go sendRequests(rate)
@@ -69,6 +73,15 @@ func main() {
 	log.Fatal(http.ListenAndServe(":8080", nil))
 }
 
+// runAfter runs the action later or, without a delay, before the server starts.
+func runAfter(delay time.Duration, action func()) {
+	if delay == 0 {
+		action()
+	} else {
+		time.AfterFunc(delay, action)
+	}
+}
+
 func exit() {
 	log.Print("fatal: DATABASE_URL is not set")
 	os.Exit(*exitCode)
@@ -78,7 +91,7 @@ func serveRequest(w http.ResponseWriter, _ *http.Request) {
 	mutex.Lock()
 	defer mutex.Unlock()
 	code := http.StatusOK
-	if random.Float64() < *errorRatio {
+	if random.Float64() < *errorRatio && time.Since(started) >= *errorsAfter {
 		code = http.StatusInternalServerError
 	}
 	requestsByCode[code]++
@@ -86,6 +99,9 @@ func serveRequest(w http.ResponseWriter, _ *http.Request) {
 }
 
 func serveMetrics(w http.ResponseWriter, _ *http.Request) {
+	if *noMetrics {
+		return
+	}
 	mutex.Lock()
 	defer mutex.Unlock()
 	fmt.Fprintln(w, "# TYPE http_requests_total counter")

@@ -1,6 +1,11 @@
 # kwok stages that simulate nodes and pods. Nodes are ready, and pods start immediately. A pod with an image tag that
 # starts with "never-ready" runs but never becomes ready. A ready Job pod completes immediately, and fails if an image
 # tag starts with "fails".
+#
+# The first container of a pod crashes every 3s if its tag starts with one of these:
+#   restarts       The pod stays ready, as under a liveness probe.
+#   restarts-once  The same, but only once.
+#   exits          The pod is ready until the first crash, as without a readiness probe, and then backs off.
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata:
@@ -168,3 +173,41 @@ spec:
       operator: Exists
   next:
     delete: true
+---
+apiVersion: kwok.x-k8s.io/v1alpha1
+kind: Stage
+metadata:
+  name: pod-crash
+spec:
+  resourceRef:
+    apiGroup: v1
+    kind: Pod
+  selector:
+    matchExpressions:
+    - key: '.metadata.deletionTimestamp'
+      operator: DoesNotExist
+    - key: '.status.containerStatuses.[0].image | select( . != null ) | select( test(":(restarts|exits)") )'
+      operator: Exists
+    - key: '.status.containerStatuses.[0] | select( .restartCount > 0 ) | .image | select( test(":restarts-once") )'
+      operator: DoesNotExist
+  delay:
+    durationMilliseconds: 3000
+  next:
+    statusTemplate: |
+      {{ $now := Now }}
+      {{ $container := index .status.containerStatuses 0 }}
+      {{ $exits := regexMatch ":exits[^/]*$" $container.image }}
+      {{ if $exits }}
+      conditions:
+      - {type: ContainersReady, status: "False", lastTransitionTime: {{ $now | Quote }}}
+      - {type: Ready, status: "False", lastTransitionTime: {{ $now | Quote }}}
+      {{ end }}
+      containerStatuses:
+      - image: {{ $container.image | Quote }}
+        imageID: {{ $container.image | Quote }}
+        name: {{ $container.name | Quote }}
+        ready: {{ not $exits }}
+        restartCount: {{ printf "%v" $container.restartCount | atoi | add1 }}
+        state: {{ if $exits }}{waiting: {reason: CrashLoopBackOff}}{{ else }}{running: {startedAt: {{ $now | Quote }}}}{{ end }}
+        lastState:
+          terminated: {exitCode: 2, reason: Error, startedAt: {{ $now | Quote }}, finishedAt: {{ $now | Quote }}}

@@ -56,7 +56,7 @@ impl Scenario {
         let image = samples::image("checkout", "v3-e20");
         Self {
             explanation: "Scenario 3 of 3: pods are ready, but 2% of requests fail. Prometheus analysis of \
-                          checkout:v3-e20 fails at the end of the first pause, and the canary cluster is \
+                          checkout:v3-e20 fails in the first step, and the canary cluster is \
                           automatically rolled back to checkout:v2.",
             manifest: manifest(&image, ""),
             phase: Phase::RolledBack,

@@ -117,7 +117,6 @@ impl Manifests<'_> {
         values["inventory"] = options.inventory_value();
         values["dashboard"] = json!({"login": if options.login { "Always" } else { "Exposed" }});
         values["operations"] = json!({"login": false});
-        values["gates"] = json!({"whenUnconfigured": GateMode::TimerOnly});
         values["alerts"] = json!({
             "alertmanagers": alertmanagers,
             "resendSeconds": RESEND_SECONDS,
@@ -129,8 +128,8 @@ impl Manifests<'_> {
         values["store"] = json!({"cluster": "playground", "etcd": {"endpoints": options.etcd_endpoints}});
         if let Some(address) = self.prometheus_url() {
             values["prometheus"] = json!({"sources": [{"name": SOURCE, "address": address}]});
-            values["gates"]["successRate"] =
-                json!({"good": request_count_query(",code!~\"5..\""), "total": request_count_query("")});
+        } else {
+            values["gates"] = json!({"whenUnconfigured": GateMode::TimerOnly});
         }
         if let Some(limit) = &options.controller_memory_limit {
             values["resources"] = json!({"limits": {"memory": limit}});
@@ -170,10 +169,4 @@ impl Manifests<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns the PromQL query that counts simulated requests with the additional label matchers.
-fn request_count_query(matchers: &str) -> String {
-    let labels = r#"cluster="{{cluster}}",namespace="{{namespace}}",workload="{{workload}}""#;
-    format!("sum(increase(http_requests_total{{{labels}{matchers}}}[{{{{window}}}}]))")
 }

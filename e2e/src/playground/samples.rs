@@ -49,6 +49,7 @@ spec:{extra_fields}
       containers:
       - name: app
         image: {image}
+        readinessProbe: {{httpGet: {{path: /ready, port: 8080}}}}
 "
     )
 }

@@ -22,6 +22,7 @@ use kube::Client;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
+pub(super) use pods::simulated_deployment;
 use rules::Rules;
 pub use rules::{ALL_MEMBERS, Rule};
 

@@ -52,6 +52,7 @@ async fn rule_27_and_29_firing_alert_rolls_back_and_missing_watchdog_holds() {
     webhook_requires_token(&playground).await;
     missing_watchdog_holds(&playground, alertmanager).await;
     alert_rolls_back_canary(&playground, alertmanager).await;
+    older_alerts_hold_until_they_resolve(&playground, alertmanager).await;
     alertmanager_outage_holds(&playground, alertmanager).await;
     stop_fleet(playground).await;
 }
@@ -103,12 +104,20 @@ async fn alert_rolls_back_canary(playground: &Playground, alertmanager: &Alertma
 }
 
 /// Both earlier alerts are still firing, but they started before this run.
+async fn older_alerts_hold_until_they_resolve(playground: &Playground, alertmanager: &Alertmanager) {
+    apply(playground, &checkout("registry.example.com/checkout:v4", 5)).await;
+    wait_for_reason(playground, "checkout", "GateInconclusive").await;
+    fire(alertmanager, "Latency", Some("prod-us-west"), SignedDuration::from_secs(1)).await;
+    fire(alertmanager, "Errors", Some(CANARY), SignedDuration::from_secs(1)).await;
+    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
+}
+
 async fn alertmanager_outage_holds(playground: &Playground, alertmanager: &Alertmanager) {
-    let image = "registry.example.com/checkout:v4";
+    let image = "registry.example.com/checkout:v5";
     apply(playground, &checkout(image, 45)).await;
     // The outage starts after the preflight, and the pause is long enough for the watchdog to expire.
     wait_for_status(playground, "checkout", "to update the canary", |status| {
-        status.run == 3 && status.counts.assigned > 0
+        status.run == 4 && status.counts.assigned > 0
     })
     .await;
     playground.kill_part("alertmanager-1").await.unwrap();

@@ -131,8 +131,6 @@ const INVALID_STAGE_CASES: &[InvalidCase] = &[
     ("a reserved name", "name: prod", "name: unmatched", &["stages[1].name", "reserved"]),
     ("a stage without clusters", "[east]", "[]", &["stages[0].clusterSelector", "requires targetClusters"]),
     ("decreasing weights", "setWeight: 50", "setWeight: 5", &["stages[1].steps", "must not decrease"]),
-    ("analysis without a soak", "soak: 1h30m, ", "", &["stages[0].soak", "requires a soak"]),
-    ("analysis with a zero pause", "15m", "0m", &["stages[1].soak", "requires a soak"]),
     ("a dependency on itself", "database", "bad-stages", &["spec.dependsOn", "cannot depend on itself"]),
     ("a duplicate dependency", "{name: database}", "{name: a}, {name: a}", &["dependsOn[1]", "Duplicate value"]),
 ];

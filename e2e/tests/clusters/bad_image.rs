@@ -32,7 +32,7 @@ fn rule_12_28_29_bad_image_updates_few_members_and_rolls_all_back() {
 async fn ten_percent_step_rolls_back_one_member_in_time(playground: &Playground) {
     let before = checkout_states(playground).await;
     let sampler = Sampler::start(playground.member_clients().await.unwrap(), CHECKOUT);
-    let strategy = "{progressDeadlineSeconds: 8, canary: {steps: [{setWeight: 10, pause: 1}]}}";
+    let strategy = "{progressDeadlineSeconds: 8, minReadySeconds: 0, canary: {steps: [{setWeight: 10, pause: 1}]}}";
     let (status, updated) = roll_back(playground, "tenth", strategy, &before).await;
     let samples = sampler.stop();
     // The first member by name.
@@ -59,7 +59,8 @@ async fn each_member_rolls_back_to_its_own_image(playground: &Playground) {
     }
     wait_for_rolled_out(playground, None, CHECKOUT).await;
     let before = checkout_states(playground).await;
-    let strategy = "{progressDeadlineSeconds: 8, maxConcurrency: 5, canary: {steps: [{setWeight: 50}]}}";
+    let strategy =
+        "{progressDeadlineSeconds: 8, minReadySeconds: 0, maxConcurrency: 5, canary: {steps: [{setWeight: 50}]}}";
     let (status, updated) = roll_back(playground, "own", strategy, &before).await;
     // The first five by name. Most have their own image, and the rest run the common one.
     let expected = ["member-1", "member-10", "member-2", "member-3", "member-4"];
@@ -71,7 +72,7 @@ async fn each_member_rolls_back_to_its_own_image(playground: &Playground) {
 
 async fn strict_tolerance_updates_max_failures_plus_one(playground: &Playground) {
     let before = checkout_states(playground).await;
-    let strategy = "{progressDeadlineSeconds: 8, maxConcurrency: 4, maxFailures: 1, failureTolerance: Strict, canary: {steps: [{setWeight: 100}]}}";
+    let strategy = "{progressDeadlineSeconds: 8, minReadySeconds: 0, maxConcurrency: 4, maxFailures: 1, failureTolerance: Strict, canary: {steps: [{setWeight: 100}]}}";
     let (status, updated) = roll_back(playground, "strict", strategy, &before).await;
     assert_eq!(updated.len(), 2, "{updated:?}");
     assert_eq!(status.counts.failed, 2);
@@ -79,8 +80,7 @@ async fn strict_tolerance_updates_max_failures_plus_one(playground: &Playground)
 
 async fn soft_tolerance_updates_at_most_max_failures_plus_concurrency(playground: &Playground) {
     let before = checkout_states(playground).await;
-    let strategy =
-        "{progressDeadlineSeconds: 8, maxConcurrency: 4, maxFailures: 1, canary: {steps: [{setWeight: 100}]}}";
+    let strategy = "{progressDeadlineSeconds: 8, minReadySeconds: 0, maxConcurrency: 4, maxFailures: 1, canary: {steps: [{setWeight: 100}]}}";
     let (status, updated) = roll_back(playground, "soft", strategy, &before).await;
     // Four update at once. The first failure is tolerated, so one more member may start.
     assert!((4..=5).contains(&updated.len()), "{updated:?}");

@@ -157,7 +157,8 @@ async fn rollout_holds_during_hub_outage(playground: &Playground) {
 /// The desired payload is quarantined, so the previous revision is still the accepted one.
 async fn rule_35_member_joining_after_rollback_gets_accepted_revision(playground: &Playground) {
     let before = checkout_states(playground).await;
-    let strategy = "{progressDeadlineSeconds: 8, canary: {steps: [{setWeight: 10}], soakSeconds: 0}}";
+    let strategy =
+        "{progressDeadlineSeconds: 8, minReadySeconds: 0, canary: {steps: [{setWeight: 10}], soakSeconds: 0}}";
     apply(playground, &manifest(NEVER_READY_3, strategy)).await;
     wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await;
     label_member(playground, "member-4", "env=prod").await;

@@ -18,7 +18,7 @@ async fn rule_17_disconnected_member_rolls_back_itself_and_counts_as_failed() {
     let options = Options::new(dir.path(), 2, 1).named(&[CANARY, WEST]);
     let playground = start_fleet(Options { isolation: Isolation::UserNamespace, ..options }).await;
     let before = checkout_states(&playground).await;
-    let strategy = "{progressDeadlineSeconds: 15, canary: {steps: [{setWeight: 10}]}}";
+    let strategy = "{progressDeadlineSeconds: 15, minReadySeconds: 0, canary: {steps: [{setWeight: 10}]}}";
     let targets = format!("targetClusters: [{CANARY}, {WEST}]");
     apply(&playground, &rollout("checkout", &targets, BAD, strategy)).await;
     wait_for_image(&playground, CANARY, BAD).await;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::Phase;
-use e2e::playground::{ALL_MEMBERS, Playground};
+use e2e::playground::{ALL_MEMBERS, Playground, Rule};
 use e2e::repository;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -142,7 +142,9 @@ fn examples_without_prometheus_reach_expected_state() {
 #[test]
 fn examples_with_prometheus_reach_expected_state() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
-        playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
+        // The playground has no data from yesterday, so `baseline.yaml` counts every error as new.
+        let traffic = Rule { error_permille: Some(0.1), ..HIGH_TRAFFIC };
+        playground.set_traffic_rules(&[(ALL_MEMBERS, traffic)]).unwrap();
         check_examples(playground, &WITH_PROMETHEUS, 5).await;
     });
 }
@@ -185,6 +187,10 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
         let name = format!("example-{}", file.trim_end_matches(".yaml"));
         let image = format!("registry.example.com/checkout:v2.{name}");
         let image = if matches!(check, Check::Mirrors) { "${MIRROR}/checkout:v2".to_owned() } else { image };
+        if let Check::ArgoCd = check {
+            // The simulated Application has no pods to measure.
+            manifest.truncate(manifest.find("  analysis:").unwrap());
+        }
         if !matches!(check, Check::Agentless | Check::Rbac) {
             manifest = adapt_rollouts(&manifest, &name, &image, pause_seconds);
         }

@@ -32,7 +32,7 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
 
         // The failure of the first member frees the slot for the second.
         let strategy =
-            "{maxConcurrency: 1, maxFailures: 1, progressDeadlineSeconds: 15, canary: {steps: [{setWeight: 100}]}}";
+            "{maxConcurrency: 1, maxFailures: 1, progressDeadlineSeconds: 15, minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
         apply(playground, &rollout("failing", &format!("targetClusters: [{EAST}, {WEST}]"), BAD, strategy)).await;
         eventually("one member to run the bad image", || async {
             Ok(members_with(playground, BAD).await.pop().ok_or_else(String::new))

@@ -1,18 +1,17 @@
 //! Metric gates with a real Prometheus that scrapes simulated traffic: passing, rolling back and holding.
 
 use crate::common::{
-    CANARY, HIGH_TRAFFIC, V2, apply, assert_contains_all, assert_fails, assert_only_rolled_back, checkout_states,
-    controllers, members_with, rollout, shared, status, wait_for_describe, wait_for_phase, wait_for_reason,
-    wait_for_status,
+    CANARY, V2, apply, assert_contains_all, assert_fails, assert_only_rolled_back, checkout_states, controllers,
+    members_with, rollout, shared, status, wait_for_describe, wait_for_phase, wait_for_reason, wait_for_status,
 };
 use crds::{GateStatus, Phase, PlanResponse, Verdict};
-use e2e::playground::{ALL_MEMBERS, Playground, Rule};
+use e2e::playground::{Playground, Rule};
 
 const MEMBERS: [&str; 3] = [CANARY, "prod-us-west", "prod-mars"];
 /// An image with a 99.9% success rate.
 const GOOD: &str = "registry.example.com/checkout:v2-e1";
-/// An image with a 99.2% success rate.
-const FAILING: &str = "registry.example.com/checkout:v3-e8";
+/// An image with a 95% success rate.
+const FAILING: &str = "registry.example.com/checkout:v3-e50";
 
 /// Returns a rollout of `image` to all three members, canary first. `analysis` is flow-style YAML.
 fn checkout(image: &str, analysis: &str) -> String {
@@ -32,7 +31,7 @@ fn rule_23_to_29_gate_passes_only_with_evidence() {
         good_image_passes(playground).await;
         failing_image_is_rolled_back(playground).await;
         member_side_analysis_passes_and_fails(playground).await;
-        background_failure_rolls_back_mid_wave(playground).await;
+        failure_rolls_back_mid_wave(playground).await;
         missing_traffic_holds(playground).await;
         prometheus_outage_is_inconclusive(playground).await;
         leader_crash_during_pause_loses_no_measurements(playground).await;
@@ -57,15 +56,16 @@ async fn invalid_analysis_is_reported_before_any_update(playground: &Playground)
     let out_of_range = "{interval: 1, successRate: {minimum: 101%}}";
     let violates_cel_rules =
         "{successRate: {good: x}, metrics: [{name: success-rate, query: x, condition: value > 1}]}";
-    let nothing_in_background = "{background: true, compare: {with: NotYetUpdated, maxDrop: 1%}}";
-    let incomplete = "{from: Member, prometheus: {source: central}, successRate: {}}";
+    let measured_timer = "{timerOnly: true, compare: {with: NotYetUpdated, maxDrop: 1%}}";
+    let incomplete =
+        "{from: Member, prometheus: {source: central}, successRate: {convention: Istio, good: a, total: b}}";
     let credentials = "{prometheus: {address: 'http://me:secret@127.0.0.1'}}";
     let both = "{prometheus: {source: central, address: 'http://127.0.0.1:9090'}}";
     let invalid_cases: [(&str, [&str; 2]); 6] = [
         (credentials, ["spec.analysis.prometheus.address", "should match"]),
         (both, ["spec.analysis.prometheus.source", "exactly one of source or address must be set"]),
-        (incomplete, ["prometheus must not be set", "set successRate.good and successRate.total"]),
-        (nothing_in_background, ["spec.analysis.background", "measured only during pauses"]),
+        (incomplete, ["prometheus must not be set", "set either convention"]),
+        (measured_timer, ["spec.analysis.timerOnly", "must not be combined"]),
         (out_of_range, ["spec.analysis.interval", "spec.analysis.successRate.minimum"]),
         (violates_cel_rules, ["good and total must be set together", "are reserved for"]),
     ];
@@ -79,12 +79,10 @@ async fn invalid_analysis_is_reported_before_any_update(playground: &Playground)
 async fn good_image_passes(playground: &Playground) {
     let analysis =
         "{interval: 5, metrics: [{name: targets-up, query: 'sum(up)', condition: value >= 1}], successRate: {}}";
-    playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
     apply(playground, &checkout(GOOD, analysis)).await;
     wait_for_phase(playground, "checkout", Phase::Verifying).await;
     let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
     assert_eq!((done.counts.healthy, done.counts.failed), (3, 0));
-    playground.set_traffic_rules(&[]).unwrap();
     let expected = ["GatePassed", "success-rate passed on cluster prod-us-east (", "%, minimum 99.5%, "];
     wait_for_describe(playground, "checkout", &expected).await;
 }
@@ -138,19 +136,15 @@ async fn member_side_analysis_passes_and_fails(playground: &Playground) {
 
 /// With no pause and one member at a time, the last members are never reached. Within a wave, the members that report
 /// first are updated first.
-async fn background_failure_rolls_back_mid_wave(playground: &Playground) {
-    let targets = format!("targetClusters: [{}]\n  analysis: {{interval: 5, background: true}}", MEMBERS.join(", "));
+async fn failure_rolls_back_mid_wave(playground: &Playground) {
+    let targets = format!("targetClusters: [{}]\n  analysis: {{interval: 5}}", MEMBERS.join(", "));
     let strategy = "{maxConcurrency: 1, minReadySeconds: 20, canary: {steps: [{setWeight: 100}], soakSeconds: 600}}";
-    let failing = image("v3-e30");
+    let failing = image("v3-e60");
     apply(playground, &rollout("checkout", &targets, &failing, strategy)).await;
     let status = wait_for_phase(playground, "checkout", Phase::RolledBack).await;
     assert!(status.counts.not_started > 0, "{status:?}");
-    let output =
-        wait_for_describe(playground, "checkout", &["RollbackStarted", "during background analysis (9", "Quarantined"])
-            .await;
-    let is_named = |member: &&str| {
-        output.contains(&format!("success-rate failed on cluster {member} during background analysis (9"))
-    };
+    let output = wait_for_describe(playground, "checkout", &["RollbackStarted", "Quarantined"]).await;
+    let is_named = |member: &&str| output.contains(&format!("success-rate failed on cluster {member} (9"));
     assert!(MEMBERS.iter().any(is_named), "{output}");
     assert_eq!(members_with(playground, &failing).await, Vec::<String>::new());
 }

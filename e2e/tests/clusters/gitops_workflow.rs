@@ -97,7 +97,7 @@ async fn helm_install(playground: &Playground, release: &str, manifest: &str, ti
 }
 
 async fn helm_fails_with_a_bad_rollout(playground: &Playground) {
-    let strategy = "{progressDeadlineSeconds: 5, canary: {steps: [{setWeight: 50}]}}";
+    let strategy = "{progressDeadlineSeconds: 5, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
     let manifest = rollout("bad", &targets(), BAD, strategy);
     assert_fails(&helm_install(playground, "bad", &manifest, "8s").await, &["ClusterScopeRollout", "bad"]);
 }

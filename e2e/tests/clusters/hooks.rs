@@ -218,7 +218,7 @@ async fn post_hooks_wait_for_objects(release: Release<'_>) {
     // The deadline covers a hook that never finishes.
     release.apply(&[deployment("v1"), job("stuck", PRE, "never-ready")], "").await;
     release.wait_for_report(ReportOutcome::Progressing, "pre-upgrade hook Job hooks-wait/stuck").await;
-    let patch = r#"{"spec":{"rolloutStrategy":{"progressDeadlineSeconds":5}}}"#;
+    let patch = r#"{"spec":{"rolloutStrategy":{"progressDeadlineSeconds":5,"minReadySeconds":0}}}"#;
     release.playground.kubectl().ok(&["patch", "csro", release.name, "--type=merge", "-p", patch]).await.unwrap();
     release.wait_for_run(3, Phase::RolledBack).await;
     assert_eq!(release.get("deployments,jobs", ".items[*].metadata.name").await, "seed stuck");

@@ -10,7 +10,7 @@ use e2e::playground::{Options, Playground};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
-use rand_0_9::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
 
 use crate::common::{

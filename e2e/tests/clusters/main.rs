@@ -25,6 +25,7 @@ mod conflicts;
 mod connection_types;
 mod control_group;
 mod control_planes;
+mod crashes;
 mod dashboard;
 mod deploy_charts;
 mod disconnected;

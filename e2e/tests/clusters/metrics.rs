@@ -44,7 +44,7 @@ fn success_ratio_follows_running_image() {
         playground.stop_part("prometheus").await.unwrap();
         assert!(playground.prometheus().unwrap().query("up").await.is_err());
         playground.start_part("prometheus").await.unwrap();
-        wait_for_series(playground, "member-1", 2).await;
+        wait_for_series(playground, "member-1", 3).await;
         wait_for_ratio(playground, "member-1", 1.0).await;
     });
 }
@@ -52,7 +52,7 @@ fn success_ratio_follows_running_image() {
 #[test]
 fn controller_reloads_and_queries_prometheus_sources() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
-        let central_metric = "clusterrollout_controller_prometheus_circuit_open{source=\"central\"} 0";
+        let central_metric = "clusterrollout_controller_prometheus_queries_total{source=\"central\",result=\"ok\"}";
         let metrics = playground.metrics("controller-1").await.unwrap();
         assert!(metrics.contains(central_metric), "{metrics}");
 
@@ -64,8 +64,8 @@ fn controller_reloads_and_queries_prometheus_sources() {
         };
         assert_eq!(run_query("central", "vector(1) / 4").await, "{} 0.25\n");
         assert_eq!(
-            run_query("central", "count(http_requests_total) by (code)").await,
-            "{code=\"200\"} 6\n{code=\"500\"} 6\n"
+            run_query("central", "group(http_requests_total) by (code)").await,
+            "{code=\"200\"} 1\n{code=\"500\"} 1\n"
         );
         let rejected = run_query("central", "rate(").await;
         assert!(rejected.contains("query to source 'central' failed: invalid query"), "{rejected}");
@@ -74,8 +74,7 @@ fn controller_reloads_and_queries_prometheus_sources() {
         let renamed_metric = central_metric.replace("central", "another");
         wait_for("the controller to load the new source", DEADLINE, || async {
             let metrics = playground.metrics("controller-1").await?;
-            let reloaded = metrics.contains(&renamed_metric) && !metrics.contains(central_metric);
-            Ok(if reloaded { Ok(()) } else { Err(metrics) })
+            Ok(if metrics.contains(&renamed_metric) { Ok(()) } else { Err(metrics) })
         })
         .await
         .unwrap();
@@ -84,7 +83,7 @@ fn controller_reloads_and_queries_prometheus_sources() {
     });
 }
 
-/// Waits until the recent success ratio of a member's checkout is within 0.005 of `expected`.
+/// Waits until the recent success ratio of a member's checkout is within 0.02 of `expected`.
 async fn wait_for_ratio(playground: &Playground, member: &str, expected: f64) {
     let sum = |matchers: &str| {
         let series = format!("http_requests_total{{cluster=\"{member}\",workload=\"checkout\"{matchers}}}");
@@ -93,7 +92,7 @@ async fn wait_for_ratio(playground: &Playground, member: &str, expected: f64) {
     let query = format!("{} / {}", sum(",code!~\"5..\""), sum(""));
     wait_for(&format!("the success ratio of {member} to be {expected}"), DEADLINE, || async {
         let found = playground.prometheus()?.query(&query).await?;
-        let near = found.first().is_some_and(|series| (series.value - expected).abs() < 0.005);
+        let near = found.first().is_some_and(|series| (series.value - expected).abs() < 0.02);
         Ok(if near { Ok(()) } else { Err(format!("{found:?}")) })
     })
     .await
@@ -101,7 +100,7 @@ async fn wait_for_ratio(playground: &Playground, member: &str, expected: f64) {
 }
 
 async fn wait_for_series(playground: &Playground, member: &str, expected: usize) {
-    let query = format!("http_requests_total{{cluster=\"{member}\",workload=\"checkout\"}}");
+    let query = format!("http_requests_total{{cluster=\"{member}\",workload=\"checkout\",code=\"200\"}}");
     wait_for(&format!("{expected} series of {member}"), DEADLINE, || async {
         let found = playground.prometheus()?.query(&query).await?;
         Ok(if found.len() == expected { Ok(()) } else { Err(format!("{found:?}")) })

@@ -45,7 +45,11 @@ fn rule_02_overrides_set_per_member_images_in_one_revision() {
 
         // Changing an override creates a new revision. A bad one rolls each member back to its previous image.
         let bad = for_mars("mirror.example.com/checkout:never-ready-2");
-        apply(playground, &manifest(V2, &bad).replace("maxConcurrency: 3", "progressDeadlineSeconds: 10")).await;
+        apply(
+            playground,
+            &manifest(V2, &bad).replace("maxConcurrency: 3", "progressDeadlineSeconds: 10, minReadySeconds: 0"),
+        )
+        .await;
         let failed = wait_for_phase(playground, ROLLOUT, Phase::RolledBack).await;
         assert_eq!((failed.run, failed.accepted_revision), (2, first.revision.clone()));
         assert_images(playground, V2, OVERRIDE_IMAGE).await;

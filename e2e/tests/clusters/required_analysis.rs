@@ -5,23 +5,24 @@ use e2e::playground::{ALL_MEMBERS, Playground};
 use e2e::repository;
 
 use crate::common::{
-    HIGH_TRAFFIC, V2, apply, assert_contains_all, controllers, eventually, members_with, rollout, shared,
-    wait_for_describe, wait_for_image, wait_for_reason, wait_for_run,
+    HIGH_TRAFFIC, V2, apply, controllers, eventually, members_with, rollout, shared, wait_for_describe, wait_for_image,
+    wait_for_reason, wait_for_run,
 };
 
 const NAME: &str = "evasive";
 const METRIC: &str = "policy.prod-slo.slo.success-rate";
 const FAILING: &str = "registry.example.com/checkout:v3-e300";
 
-/// Returns a rollout without a pause or automatic rollbacks, which tries to lower the policy's minimum.
+/// Returns a rollout with a token soak and no automatic rollbacks, which tries to lower the policy's minimum.
 fn evasive(image: &str) -> String {
     let fields = "clusterSelector: {matchLabels: {env: prod}}\n  rollback: {mode: Manual, scope: Member}\n  \
-                  analysis: {args: [{name: minimum, value: '1%'}], failureLimit: 1000}";
+                  analysis: {args: [{name: minimum, value: '1%'}], failureLimit: 1000, interval: 5, \
+                  successRate: {minimum: '1%'}}";
     rollout(
         NAME,
         fields,
         image,
-        "{maxConcurrency: 2, maxFailures: 2, canary: {steps: [{setWeight: 100}], soakSeconds: 0}}",
+        "{maxConcurrency: 2, maxFailures: 2, canary: {steps: [{setWeight: 100}], soakSeconds: 1}}",
     )
 }
 
@@ -35,16 +36,15 @@ fn rule_76_policy_measures_and_rolls_back_an_evasive_rollout() {
         apply(playground, &example).await;
         wait_for_plan(playground, METRIC).await;
         playground.kubectl().ok(&["delete", "roat", "slo"]).await.unwrap();
-        wait_for_plan(playground, "checks only health").await;
+        wait_for_plan(playground, "blocks updates, because it cannot be read").await;
         apply(playground, &evasive(V2)).await;
         wait_for_reason(playground, NAME, "PolicyUnreadable").await;
         apply(playground, template).await;
-        let status = wait_for_run(playground, NAME, 1, Phase::Succeeded).await;
-        assert_contains_all(&status.gate.unwrap().message, &[METRIC, "passed", "minimum 99%"]);
+        wait_for_run(playground, NAME, 1, Phase::Succeeded).await;
 
         apply(playground, &evasive(FAILING)).await;
         wait_for_run(playground, NAME, 2, Phase::RolledBack).await;
-        wait_for_describe(playground, NAME, &["failed policy prod-slo", METRIC]).await;
+        wait_for_describe(playground, NAME, &["failed policy prod-slo", METRIC, "minimum 99%"]).await;
         assert_eq!(members_with(playground, V2).await.len(), 2);
 
         // This analysis cannot end before the finalizer is removed.

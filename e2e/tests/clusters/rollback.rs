@@ -63,7 +63,7 @@ async fn same_payload_stays_quarantined(playground: &Playground) {
 async fn rule_18_stateful_set_rollback_deletes_never_ready_pods(playground: &Playground) {
     let image = "registry.example.com/ledger:never-ready";
     let payload = format!("workload: {{kind: StatefulSet, namespace: shop, name: ledger, images: {{app: '{image}'}}}}");
-    let strategy = "{progressDeadlineSeconds: 10, canary: {steps: [{setWeight: 50}]}}";
+    let strategy = "{progressDeadlineSeconds: 10, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
     let manifest = rollout_of("ledger", &format!("targetClusters: [{CANARY}, {WEST}]"), &payload, strategy);
     let clients = playground.member_clients().await.unwrap();
     let before = views(&clients, LEDGER).await.unwrap();

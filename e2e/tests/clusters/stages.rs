@@ -19,6 +19,7 @@ fn manifest() -> String {
     );
     let strategy = "
     progressDeadlineSeconds: 15
+    minReadySeconds: 0
     stages:
     - {name: staging, clusterSelector: {matchLabels: {ring: staging}}, soak: 1s}
     - {name: canary, clusterSelector: {matchLabels: {ring: canary}}, approvalBefore: Required, maxConcurrency: 2}

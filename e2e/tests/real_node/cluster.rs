@@ -8,8 +8,8 @@ use e2e::kubectl::Kubectl;
 
 use crate::common::docs::Shell;
 
-/// Timeout of one step. Under emulation, a pod can take a minute to start.
-const TIMEOUT: Duration = Duration::from_mins(6);
+/// Timeout of one step. Under emulation, a pod can take a minute to start, and a crash can delay a verdict.
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// A name that resolves only through the pod's search domains, which tests the resolver of the static binaries.
 pub const PROMETHEUS_URL: &str = "http://prometheus.monitoring:9090";
 

@@ -11,4 +11,5 @@ mod common;
 mod installation;
 mod operations;
 mod rollouts;
+mod verdicts;
 mod workload;

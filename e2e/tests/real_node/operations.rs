@@ -41,15 +41,10 @@ async fn replace_agent_with_member_chart() {
 
 /// The agent runs the queries, which select by the labels of a `ServiceMonitor`.
 async fn run_and_port_forward_survive_a_restart(workload: &Workload) {
-    let series = r#"http_requests_total{namespace="{{namespace}}",service="{{workload}}",job="operated",container="app",pod=~"operated-.*""#;
-    let analysis = serde_json::json!({"from": "Member", "successRate": {
-        "good": format!(r#"sum(increase({series},code!~"5.."}}[{{{{window}}}}])) or vector(0)"#),
-        "total": format!("sum(increase({series}}}[{{{{window}}}}]))"),
-    }});
     let dashboard = LocalDashboard::open(&plugin()).await;
     wait_for_text(&dashboard, "/", "<title>ClusterRollout</title>").await;
 
-    workload.roll_out("v2", ONE_PAUSE, Some(&analysis.to_string())).await;
+    workload.roll_out("v2", ONE_PAUSE, Some("{from: Member}")).await;
     workload.wait_for_reason("Pause").await;
     shell().run("kubectl -n rollout-system delete pod global-controller-0").await;
     workload.expect_outcome(Phase::Succeeded, "v2").await;

@@ -4,7 +4,7 @@ use crds::Phase;
 
 use crate::cluster::{push_release, shell};
 use crate::common::assert_contains_all;
-use crate::workload::{HEALTH_ONLY, ONE_PAUSE, Workload};
+use crate::workload::{HEALTH_ONLY, Workload};
 
 /// Rolls out the tag `name`, and asserts that it is rolled back and that the status names the cause.
 async fn assert_rolled_back(kind: &'static str, name: &'static str, cause: &[&str]) {
@@ -42,19 +42,6 @@ async fn oom_killed_container_is_rolled_back() {
 async fn stuck_stateful_set_pod_is_replaced_in_the_rollback() {
     push_release("ledger", "--exit-code=4").await;
     assert_rolled_back("StatefulSet", "ledger", &["exit code 4"]).await;
-}
-
-#[tokio::test]
-async fn default_gate_passes_a_good_release_and_rolls_back_errors() {
-    let workload = Workload::create("Deployment", "measured", 10).await;
-    workload.roll_out("v2", ONE_PAUSE, None).await;
-    workload.expect_outcome(Phase::Succeeded, "v2").await;
-    assert_contains_all(&shell().run("kubectl clusterrollout history measured --run 1").await, &["GatePassed"]);
-
-    push_release("errors", "--error-ratio=0.1").await;
-    workload.roll_out("errors", ONE_PAUSE, None).await;
-    assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v2").await, &["success-rate", "minimum 99.5%"]);
-    workload.delete().await;
 }
 
 #[tokio::test]

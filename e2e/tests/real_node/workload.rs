@@ -23,11 +23,21 @@ impl Workload {
 
     /// Creates the workload and its Service in `shop`, and waits until it runs `v1`.
     pub async fn create(kind: &'static str, name: &'static str, requests_per_second: u32) -> Self {
+        Self::create_edited(kind, name, requests_per_second, str::to_owned).await
+    }
+
+    /// Like [`Self::create`], with a change to the manifest.
+    pub async fn create_edited(
+        kind: &'static str,
+        name: &'static str,
+        requests_per_second: u32,
+        edit: fn(&str) -> String,
+    ) -> Self {
         let manifest = include_str!("workload.yaml")
             .replace("Deployment", kind)
             .replace("NAME", name)
             .replace("RATE", &requests_per_second.to_string());
-        apply(&manifest).await;
+        apply(&edit(&manifest)).await;
         let workload = Self { kind, name };
         workload.wait_until_running("v1").await;
         workload
@@ -84,7 +94,11 @@ impl Workload {
     /// Deletes the rollout and the workload, because even idle pods are costly under emulation.
     pub async fn delete(self) {
         let Self { kind, name } = self;
-        shell().run(&format!("kubectl delete csro {name}; kubectl delete -n shop {kind},service {name}")).await;
+        shell()
+            .run(&format!(
+                "kubectl delete csro {name} --ignore-not-found; kubectl delete -n shop {kind},service {name}"
+            ))
+            .await;
     }
 }
 

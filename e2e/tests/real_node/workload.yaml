@@ -7,12 +7,14 @@ spec:
   template:
     metadata: {labels: {app: NAME}}
     spec:
+      volumes: [{name: state, emptyDir: {}}]
       containers:
       - name: app
         image: registry.example.com/checkout:v1
         env: [{name: REQUESTS_PER_SECOND, value: "RATE"}]
         ports: [{name: http, containerPort: 8080}]
         resources: {limits: {memory: 48Mi}}
+        volumeMounts: [{name: state, mountPath: /state}]
         readinessProbe: {httpGet: {path: /ready, port: http}, periodSeconds: 5, timeoutSeconds: 5}
 ---
 apiVersion: v1

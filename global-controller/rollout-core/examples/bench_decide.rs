@@ -21,7 +21,7 @@ const SPEC: &str = r#"{
     "spec": {
         "clusterSelector": {"matchLabels": {"env": "prod"}},
         "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
-        "rolloutStrategy": {"maxConcurrency": "25%", "canary": {"steps": [{"setWeight": 50}]}}
+        "rolloutStrategy": {"minReadySeconds": 0, "maxConcurrency": "25%", "canary": {"steps": [{"setWeight": 50}]}}
     }
 }"#;
 

@@ -1,4 +1,4 @@
-//! Applies gates to runs: which measurements are due during a pause or soak, and how they are evaluated.
+//! Applies gates to runs: which measurements are due, and how they are evaluated.
 //!
 //! ```text
 //! analysis + configuration ──▶ Gate (stored in the run) ──▶ MeasurementRequest ──▶  provider  ──▶ QueryResult
@@ -8,8 +8,8 @@
 //!
 //! Only evidence can pass or fail a gate. Empty results, errors and non-numeric values do neither (rule 27).
 
-mod background;
 mod cancel;
+mod continuous;
 pub(crate) mod control_group;
 pub(crate) mod curve;
 pub(crate) mod preflight;
@@ -32,20 +32,22 @@ use crate::{
 
 pub(crate) use control_group::MAX_COMPARED;
 pub(crate) use preflight::{Finding, Preflight};
-pub(crate) use verdict::GateEvaluation;
+pub(crate) use verdict::{GateEvaluation, find_step_delay};
 
-/// The message for a rollout that has no `analysis` and whose objects serve no requests.
-pub(crate) const NO_REQUESTS_MESSAGE: &str =
-    "No metrics are checked because nothing in the revision serves requests; pauses check only cluster health";
+/// How long after a pause a metric with data may stay undecided before the run is on hold. At one request per second, an
+/// unlucky cluster of a good release needs several minutes.
+const UNDECIDED_GRACE_MILLIS: Millis = 900_000;
+/// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
+const LONG_PAUSE_MILLIS: Millis = 3_600_000;
 
 impl GateSettings {
     /// Returns how a pause ends in a run that has no gate.
     pub(crate) fn mode_without_gate(&self, run: &Run) -> GateMode {
-        if run.payload.serves_requests() { self.when_unconfigured } else { GateMode::TimerOnly }
+        if run.is_timer_only() { GateMode::TimerOnly } else { self.when_unconfigured }
     }
 }
 
-/// A gate that is being measured during a pause, during the soak, or in the background.
+/// A gate that is being measured during a pause, during the soak, or outside of them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ActiveGate<'a> {
     pub run: &'a Run,
@@ -53,10 +55,10 @@ pub(crate) struct ActiveGate<'a> {
     /// The index of the stage whose members are measured.
     pub stage: usize,
     pub id: GateId,
-    /// The time at which the gate's timer expires. `None` while the rollout is paused, and for background analysis.
+    /// The time at which the gate's timer expires. `None` while the rollout is paused, and outside of pauses.
     pub ends_at: Option<Millis>,
-    /// Whether this is the background analysis, which can fail a run but never advances it.
-    pub background: bool,
+    /// Whether the stage is in no pause or soak. The gate can then fail the run, but never advances it.
+    pub is_outside_pause: bool,
     /// Set for the gate of a policy, which measures one member instead of a stage.
     pub policy: Option<PolicyScope<'a>>,
 }
@@ -84,7 +86,18 @@ impl<'a> ActiveGate<'a> {
             _ => return None,
         };
         let id = GateId { run: run.number, step: run.step, started_at: run.gating.started_at };
-        Some(Self { run, gate, stage: run.stage_index, id, ends_at, background: false, policy: None })
+        Some(Self { run, gate, stage: run.stage_index, id, ends_at, is_outside_pause: false, policy: None })
+    }
+
+    /// Identifies the analysis that this gate is a part of.
+    pub fn analysis_id(&self) -> GateId {
+        if self.policy.is_some() { self.id } else { self.run.analysis_id() }
+    }
+
+    /// Returns whether the run is in a wait that can take days: for something other than this gate, or in a long pause.
+    pub fn is_waiting(&self, now: Millis) -> bool {
+        let is_long = now > self.id.started_at + LONG_PAUSE_MILLIS;
+        is_long || self.ends_at.is_none() || self.run.phase == RunPhase::AwaitingApproval
     }
 
     /// Returns whether the gate's timer has expired.

@@ -7,18 +7,20 @@ pub(crate) mod alerts;
 pub(crate) mod check;
 pub(crate) mod comparison;
 pub(crate) mod condition;
+pub(crate) mod conventions;
 pub(crate) mod measure;
 pub(crate) mod ranges;
 mod reads;
 pub(crate) mod sample;
 pub(crate) mod sequential;
 mod serde_text;
+pub(crate) mod success_rate;
 pub(crate) mod template;
 mod wilson;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Confidence, GateMode, MeasuredFrom, OnNoData, Percentage, QueryLanguage};
+use crds::{GateMode, MeasuredFrom, MeasuredWorkload, MetricConvention, OnNoData, Percentage, QueryLanguage};
 use serde::{Deserialize, Serialize};
 
 use crate::{Address, AlertRule, CheckTemplate, Condition, Origin, QueryTarget, Template};
@@ -31,6 +33,9 @@ pub const SUCCESS_RATE_DROP: &str = "success-rate-drop";
 
 /// The maximum number of metrics in an analysis, in addition to the success rate.
 pub const MAX_METRICS: usize = 16;
+
+/// The default `failureLimit` of queries and web checks. One bad scrape can be seen by two measurements.
+const DEFAULT_FAILURE_LIMIT: u32 = 2;
 
 /// The gate settings from the controller configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,10 +67,11 @@ pub struct GateSettings {
 pub struct DefaultRate {
     /// The minimum fraction of requests that must succeed.
     pub minimum: Percentage,
-    /// The query that counts successful requests.
-    pub good: Template,
-    /// The query that counts all requests.
-    pub total: Template,
+    /// The convention of the built-in queries.
+    #[serde(default)]
+    pub convention: MetricConvention,
+    /// The `good` and `total` queries that replace the built-in ones for the hub's sources.
+    pub queries: Option<(Template, Template)>,
     /// The minimum number of requests for a measurement to count as evidence.
     pub min_requests: u32,
 }
@@ -80,30 +86,29 @@ pub struct GateDefaults {
     pub success_rate: DefaultRate,
 }
 
-/// The built-in success rate rule, based on commonly used metric names.
 impl Default for DefaultRate {
     fn default() -> Self {
-        let good = r#"sum(increase(http_requests_total{cluster="{{cluster}}",code!~"5.."}[{{window}}])) or vector(0)"#;
-        let total = r#"sum(increase(http_requests_total{cluster="{{cluster}}"}[{{window}}]))"#;
         Self {
             minimum: Percentage::DEFAULT_MINIMUM,
-            good: Template::builtin(good),
-            total: Template::builtin(total),
+            convention: MetricConvention::default(),
+            queries: None,
             min_requests: 100,
         }
     }
 }
 
 impl DefaultRate {
-    fn to_rule(&self, overrides: Option<&RateRule>) -> Rule {
-        let Self { minimum, good, total, min_requests } = self.clone();
-        let (good, total) = overrides.and_then(|rule| rule.queries.clone()).unwrap_or((good, total));
+    fn to_rule(&self, overrides: &RateRule, from: MeasuredFrom) -> Rule {
+        let (good, total) = match (&overrides.queries, overrides.convention, &self.queries) {
+            (Some(queries), ..) => queries.clone(),
+            (None, None, Some(queries)) if from.is_hub() => queries.clone(),
+            (None, convention, _) => conventions::convention_queries(convention.unwrap_or(self.convention), from),
+        };
         Rule::SuccessRate {
             good,
             total,
-            minimum: overrides.and_then(|rule| rule.minimum).unwrap_or(minimum),
-            min_requests: overrides.and_then(|rule| rule.min_requests).unwrap_or(min_requests),
-            confidence: overrides.and_then(|rule| rule.confidence),
+            minimum: overrides.minimum.unwrap_or(self.minimum),
+            min_requests: overrides.min_requests.unwrap_or(self.min_requests),
         }
     }
 }
@@ -167,6 +172,9 @@ pub struct Analysis {
     pub metrics: Vec<Metric>,
     /// The alerts that fail the gate.
     pub alerts: Option<AlertRule>,
+    /// Whether nothing is measured, so that pauses end on their timer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub timer_only: bool,
     /// When and how often to measure.
     pub schedule: AnalysisSchedule,
     /// The referenced templates by name, with their arguments substituted. `None` if the analysis references none, and
@@ -207,7 +215,7 @@ impl Analysis {
     fn has_success_rate(&self) -> bool {
         self.success_rate.is_some()
             || self.max_drop.is_some()
-            || (self.metrics.is_empty() && self.alerts.is_none() && self.templates.is_none())
+            || (self.metrics.is_empty() && self.alerts.is_none() && self.templates.is_none() && !self.timer_only)
     }
 
     /// Returns all metrics of the analysis, with the run's defaults applied.
@@ -215,9 +223,11 @@ impl Analysis {
         let address = self.address.as_ref().map(ToString::to_string);
         let name = address.or_else(|| self.source.clone()).unwrap_or_else(|| defaults.source.clone());
         let source = MetricSource { name: self.from.is_hub().then_some(name), query_language: self.query_language };
+        let overrides = self.success_rate.clone().unwrap_or_default();
         let success_rate = self.has_success_rate().then(|| Metric {
             name: SUCCESS_RATE.to_owned(),
-            rule: defaults.success_rate.to_rule(self.success_rate.as_ref()),
+            rule: defaults.success_rate.to_rule(&overrides, self.from),
+            workloads: overrides.workloads,
             source: MetricSource::default(),
             schedule: self.schedule,
         });
@@ -245,8 +255,8 @@ impl Analysis {
 }
 
 /// A rollout's success rate rule. Fields that are `None` use the configured defaults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct RateRule {
     /// The minimum fraction of requests that must succeed.
     pub minimum: Option<Percentage>,
@@ -254,8 +264,10 @@ pub struct RateRule {
     pub queries: Option<(Template, Template)>,
     /// The minimum number of requests for a measurement to count as evidence.
     pub min_requests: Option<u32>,
-    /// The confidence level required for a verdict. If `None`, the measured rate is taken as exact.
-    pub confidence: Option<Confidence>,
+    /// The convention of the built-in queries.
+    pub convention: Option<MetricConvention>,
+    /// The workloads to measure instead of those of the payload.
+    pub workloads: Vec<MeasuredWorkload>,
 }
 
 /// When and how often measurements are taken, and how many must pass.
@@ -267,17 +279,14 @@ pub struct AnalysisSchedule {
     /// The seconds after a member becomes healthy that are not measured.
     #[serde(default)]
     pub initial_delay_seconds: u32,
-    /// The number of failed measurements allowed per series.
-    pub failure_limit: u32,
+    /// The number of failed measurements allowed per series. `None` uses the default of the rule.
+    pub failure_limit: Option<u32>,
     /// The number of conclusive measurements required per series, at least 1.
     pub min_samples: u32,
     /// What to do if there is no data at the end of the pause.
     pub on_no_data: OnNoData,
     /// The seconds after the start of the pause during which insufficient evidence is not reported as a hold.
     pub max_pause_seconds: u32,
-    /// Whether metrics are also measured outside of pauses.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub background: bool,
 }
 
 impl Default for AnalysisSchedule {
@@ -285,11 +294,10 @@ impl Default for AnalysisSchedule {
         Self {
             interval_seconds: 30,
             initial_delay_seconds: 0,
-            failure_limit: 0,
+            failure_limit: None,
             min_samples: 1,
             on_no_data: OnNoData::Hold,
             max_pause_seconds: 0,
-            background: false,
         }
     }
 }
@@ -297,6 +305,12 @@ impl Default for AnalysisSchedule {
 impl AnalysisSchedule {
     pub(crate) fn interval_millis(self) -> i64 {
         i64::from(self.interval_seconds.max(1)) * 1000
+    }
+
+    /// Returns the full `{{window}}` of a success rate. `increase` needs two samples, and the default scrape interval of
+    /// Prometheus is one minute.
+    pub(crate) fn rate_window_seconds(self) -> i64 {
+        2 * i64::from(self.interval_seconds.max(60))
     }
 
     pub(crate) fn initial_delay_millis(self) -> i64 {
@@ -320,8 +334,6 @@ pub struct Gate {
     pub alerts: Vec<AlertRule>,
     /// The seconds after the start of the pause during which insufficient evidence is not reported as a hold.
     pub max_pause_seconds: u32,
-    /// Whether anything is also measured outside of pauses.
-    pub background: bool,
 }
 
 /// Where a metric is measured.
@@ -344,6 +356,9 @@ pub struct Metric {
     pub name: String,
     /// The queries and pass criteria.
     pub rule: Rule,
+    /// The workloads that a success rate measures instead of those of the payload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workloads: Vec<MeasuredWorkload>,
     /// Where the metric is measured. Set only in a [`Gate`], because it depends on the defaults of the run.
     pub source: MetricSource,
     /// When and how often the metric is measured.
@@ -364,9 +379,6 @@ pub enum Rule {
         minimum: Percentage,
         /// The minimum number of requests for a measurement to count as evidence.
         min_requests: u32,
-        /// The confidence level required for a verdict. If `None`, the measured rate is taken as exact.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        confidence: Option<Confidence>,
     },
     /// The success rate of the updated members compared with that of the control group over the same period.
     Drop {
@@ -419,6 +431,11 @@ impl Rule {
         matches!(self, Self::Drop { .. })
     }
 
+    /// Returns whether the rule counts good and total requests.
+    pub(crate) fn counts_requests(&self) -> bool {
+        matches!(self, Self::SuccessRate { .. } | Self::Drop { .. })
+    }
+
     /// Returns whether each query of the rule must return a single series.
     pub(crate) fn requires_one_series(&self) -> bool {
         match self {
@@ -442,7 +459,7 @@ impl Metric {
     /// Returns the metric that compares this success rate with the control group, or `None` if this metric is not a
     /// success rate.
     fn comparison_metric(&self, max_drop: Percentage) -> Option<Self> {
-        let Rule::SuccessRate { good, total, minimum, min_requests, confidence: _ } = &self.rule else { return None };
+        let Rule::SuccessRate { good, total, minimum, min_requests } = &self.rule else { return None };
         let (good, total) = (good.clone(), total.clone());
         let rule = Rule::Drop { good, total, minimum: *minimum, min_requests: *min_requests, max_drop };
         Some(Self { name: SUCCESS_RATE_DROP.to_owned(), rule, ..self.clone() })
@@ -452,6 +469,16 @@ impl Metric {
     pub(crate) fn compares(&self, rate: &Self) -> bool {
         let template = self.name.strip_suffix(SUCCESS_RATE_DROP).filter(|_| self.rule.is_comparison());
         template.is_some_and(|template| rate.name.strip_prefix(template) == Some(SUCCESS_RATE))
+    }
+
+    /// Returns the number of failed measurements that a series may have. A statistical test allows for chance itself.
+    pub(crate) fn failure_limit(&self) -> u32 {
+        match self.schedule.failure_limit {
+            _ if self.rule.runs_once() => 0,
+            Some(limit) => limit,
+            None if self.rule.counts_requests() => 0,
+            None => DEFAULT_FAILURE_LIMIT,
+        }
     }
 
     /// Returns whether the metric is measured separately for each member.
@@ -483,29 +510,19 @@ impl Metric {
 }
 
 impl Gate {
-    /// Builds the gate of a rollout from its analysis and the run's defaults.
-    ///
-    /// Returns `None` if the gate needs a source and there is none, or if the rollout has no analysis and its payload
-    /// serves no requests.
-    pub(crate) fn of(
-        analysis: Option<&Analysis>,
-        payload: &crds::Payload,
-        defaults: Option<&GateDefaults>,
-    ) -> Option<Self> {
-        let default = payload.serves_requests().then(Analysis::default);
-        Self::of_analysis(analysis.or(default.as_ref())?, defaults)
-    }
-
-    /// Builds the gate of an analysis and its templates. Returns `None` if it needs a source and there is none.
+    /// Builds the gate of an analysis and its templates. Returns `None` for a timer, or if it needs a source and there is
+    /// none.
     pub(crate) fn of_analysis(analysis: &Analysis, defaults: Option<&GateDefaults>) -> Option<Self> {
+        if analysis.timer_only {
+            return None;
+        }
         let mut gate = Self::of_part(analysis, defaults)?;
         for (template, part) in analysis.templates() {
-            let Self { metrics, alerts, max_pause_seconds, background } = Self::of_part(part, defaults)?;
+            let Self { metrics, alerts, max_pause_seconds } = Self::of_part(part, defaults)?;
             let with_prefix = |metric: Metric| Metric { name: format!("{template}.{}", metric.name), ..metric };
             gate.metrics.extend(metrics.into_iter().map(with_prefix));
             gate.alerts.extend(alerts);
             gate.max_pause_seconds = gate.max_pause_seconds.max(max_pause_seconds);
-            gate.background |= background;
         }
         Some(gate)
     }
@@ -516,7 +533,7 @@ impl Gate {
             None if analysis.has_success_rate() || !analysis.metrics.is_empty() => return None,
             None => Vec::new(),
         };
-        let AnalysisSchedule { max_pause_seconds, background, .. } = analysis.schedule;
-        Some(Self { metrics, alerts: analysis.alerts.iter().cloned().collect(), max_pause_seconds, background })
+        let max_pause_seconds = analysis.schedule.max_pause_seconds;
+        Some(Self { metrics, alerts: analysis.alerts.iter().cloned().collect(), max_pause_seconds })
     }
 }

@@ -58,10 +58,12 @@ pub use gate::alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAle
 pub use gate::check::{CheckTemplate, with_example_values};
 pub use gate::comparison::Comparison;
 pub use gate::condition::Condition;
+pub use gate::conventions::{convention_queries, pod_name_pattern};
 pub use gate::measure::Measurement;
 pub use gate::ranges::QueryRanges;
-pub use gate::sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples};
+pub use gate::sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples, SeriesHistory};
 pub use gate::sequential::{DropTest, Requests};
+pub use gate::success_rate::{RateLimits, RateTest};
 pub use gate::template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, Template, TemplateError};
 pub use gate::{
     Analysis, AnalysisSchedule, DefaultRate, Gate, GateDefaults, GateSettings, MAX_METRICS, Metric, MetricSource,

@@ -3,6 +3,7 @@
 pub(crate) mod backtest;
 mod policies;
 mod preflight;
+mod running_version;
 pub(crate) mod transitions;
 mod variables;
 
@@ -14,7 +15,8 @@ use crds::{
     PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables, WaitingOnStatus,
 };
 
-use crate::analysis::{NO_REQUESTS_MESSAGE, missing_source};
+use crate::analysis::missing_source;
+use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
 use crate::decide::{new_run, would_restore};
 use crate::model::content::MemberContent;
@@ -98,6 +100,7 @@ pub fn preview(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) ->
     plan.notes.extend(plan_notes(rollout, &members, &waves, inputs));
     variables::report_missing(&payload.content, &members, inputs, &mut plan);
     plan.notes.extend(unmatched_overrides(payload, &members, inputs));
+    plan.warnings.extend(readiness_probe_warning(&members, inputs));
     plan.warnings.extend(unlabeled_for_overrides(payload, &members, inputs));
     plan
 }
@@ -191,7 +194,7 @@ fn describe_stages(run: &Run, members: &[String], inputs: &Inputs, plan: &mut Pl
         let own: Vec<&String> = members.iter().filter(|member| inputs.stage_of(run, member, None) == index).collect();
         match (name == IMPLICIT_STAGE, own.is_empty()) {
             (true, false) => plan.notes.push(format!(
-                "no stage matches {}, so the implicit last stage {name} follows, without steps, soak or approval",
+                "no stage matches {}, so the implicit last stage {name} follows, without steps or approval",
                 format::named_clusters(&own)
             )),
             (false, true) if stage.optional => {
@@ -392,19 +395,18 @@ impl Wave {
             _ => 1,
         };
         let planned_metric = |metric: &Metric| {
-            let first = requests.iter().find(|request| request.key.metric == metric.name);
+            let own = requests.iter().filter(|request| request.metric().is_some_and(|own| own.name == metric.name));
             PlannedMetric {
                 name: metric.name.clone(),
-                member: first.and_then(|request| request.key.member.clone()),
-                queries: first
-                    .map_or_else(Vec::new, |request| request.queries.iter().map(|one| one.text.clone()).collect()),
+                member: own.clone().find_map(|request| request.key.member.clone()),
+                queries: own.flat_map(|request| &request.queries).map(|query| query.text.clone()).collect(),
                 condition: describe_criteria(&metric.rule),
                 schedule: describe_schedule(metric, self.run.pause_seconds()),
             }
         };
         let alerts = gate.alerts.iter().map(|rule| planned_alerts(rule, "during the whole run"));
         Some(PlannedGate {
-            series: gate.metrics.iter().map(series_count).sum(),
+            series: gate.metrics.iter().map(|metric| series_count(metric) * self.run.workloads_of(metric).len()).sum(),
             metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect(),
         })
     }
@@ -441,9 +443,8 @@ fn describe_schedule(metric: &Metric, pause_seconds: u32) -> String {
 /// Describes the pass criteria of a rule.
 fn describe_criteria(rule: &Rule) -> String {
     match rule {
-        Rule::SuccessRate { minimum, min_requests, confidence, .. } => {
-            let level = confidence.map_or_else(String::new, |level| format!(", with {} confidence", level.as_str()));
-            format!("success rate at least {minimum} over at least {min_requests} requests{level}")
+        Rule::SuccessRate { minimum, min_requests, .. } => {
+            format!("success rate at least {minimum} over at least {min_requests} requests")
         }
         Rule::Drop { max_drop, min_requests, .. } => {
             format!("success rate at most {max_drop} below the control group over at least {min_requests} requests")
@@ -465,7 +466,7 @@ fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &In
         let stage = format::in_stage(wave.run.stage_name());
         let label = if number == steps { "soak" } else { "pause" };
         if wave.run.pause_seconds() == 0 && wave.required_analyses(inputs).is_empty() {
-            notes.push(format!("step {number}{stage} has no {label}: it checks only health, not metrics"));
+            notes.push(format!("step {number}{stage} has no {label}: it waits only for health, not for metrics"));
         }
         if wave.start == wave.end {
             notes.push(format!("step {number}{stage} adds no clusters"));
@@ -475,10 +476,11 @@ fn plan_notes(rollout: &Rollout, members: &[String], waves: &[Wave], inputs: &In
         notes.push("the first step updates all clusters at once, so there is no canary".to_owned());
     }
     let has_gate = waves.iter().any(|wave| wave.run.gating.gate.is_some());
-    if !has_gate && missing_source(rollout, &inputs.gates).is_none() {
+    if let Some(note) = rollout.describe_health_only() {
+        notes.push(note.to_owned());
+    } else if !has_gate && missing_source(rollout, &inputs.gates).is_none() {
         notes.push(
             match inputs.gates.when_unconfigured {
-                _ if waves.iter().any(|wave| !wave.run.payload.serves_requests()) => NO_REQUESTS_MESSAGE,
                 GateMode::Hold => {
                     "no Prometheus source is configured: the run goes on hold at the end of its first pause (gates.whenUnconfigured: Hold)"
                 }

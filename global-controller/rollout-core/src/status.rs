@@ -16,10 +16,10 @@ use crds::{
     Revision, RollbackStatus, StagePhase, StageStatus, Verdict, micro_time_from_millis, time_from_millis,
 };
 
+use crate::analysis::GateEvaluation;
 use crate::analysis::required::{pending_result, severity};
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
-use crate::analysis::{GateEvaluation, NO_REQUESTS_MESSAGE};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::planning::waves::current_weight;
@@ -337,21 +337,19 @@ impl StatusView<'_> {
         pinned.filter(|template| Some(&template.name) != strategy.as_ref()).collect()
     }
 
-    /// Returns the gate status, or `None` if the rollout has no pause, soak or background analysis.
+    /// Returns the gate status, or `None` if the rollout has no pause or soak.
     fn gate_status(&self) -> Option<GateStatus> {
         let (state, inputs) = (self.state(), self.inputs());
         let rollout = inputs.desired.rollout()?;
         let window = window_result(state, inputs).filter(|_| state.run().is_some_and(Run::is_finished));
-        let background = state.run().is_some_and(|run| !run.background_gates().is_empty());
         let required = pending_result(state, inputs, |_| true).map(|(result, _)| result);
-        let has_gate = background
-            || required.is_some()
+        let has_gate = required.is_some()
             || window.is_some()
             || rollout.pinned_pipeline.as_ref().unwrap_or(&rollout.pipeline).longest_pause() > 0;
         if window.is_none()
             && required.is_none()
             && self.last_gate_result().is_none()
-            && inputs.gates.sources.is_empty()
+            && (inputs.gates.sources.is_empty() || state.run().is_some_and(Run::is_timer_only))
             && state.run().is_none_or(|run| run.gating.gate.is_none())
         {
             return has_gate.then(|| self.unmeasured_gate_status());
@@ -360,11 +358,7 @@ impl StatusView<'_> {
             .into_iter()
             .chain(required)
             .max_by_key(|result| severity(result, inputs.now));
-        let schedule_message = if background {
-            "Metrics are measured in the background and during each step's pause"
-        } else {
-            "Metrics will be measured during the next pause"
-        };
+        let schedule_message = "Each updated cluster is measured from the time it is healthy";
         let (verdict, message, evidence) = match evaluation {
             Some(evaluation) => (evaluation.verdict, evaluation.text, evaluation.evidence),
             None => match window.or_else(|| self.last_gate_result()) {
@@ -403,7 +397,9 @@ impl StatusView<'_> {
         let settings = &self.inputs().gates;
         let mode = run.map_or(settings.when_unconfigured, |run| settings.mode_without_gate(run));
         let message = match mode {
-            _ if run.is_some_and(|run| !run.payload.serves_requests()) => NO_REQUESTS_MESSAGE,
+            _ if run.is_some_and(Run::is_timer_only) => {
+                "No metrics were checked. Pauses end on their timer (analysis.timerOnly)."
+            }
             GateMode::TimerOnly => {
                 "No metrics were checked: no metric source is configured. Pauses end on their timer (gates.whenUnconfigured is TimerOnly)."
             }

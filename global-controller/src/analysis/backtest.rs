@@ -145,9 +145,9 @@ fn lookup_samples(
     previous: &Samples,
     (offset, pause): (Millis, usize),
     results: &GateResults,
-) -> Vec<(SampleKey, Sample)> {
+) -> Option<(SampleKey, Sample)> {
     match results.get(&(offset, request.key.clone())) {
-        Some(Err(reason)) => request.record_measurement(previous, &Measurement::inconclusive(reason)),
+        Some(Err(reason)) => Some(request.record_measurement(previous, &Measurement::inconclusive(reason))),
         Some(Ok(responses)) => {
             let results: Vec<QueryResult> = responses.iter().filter_map(|each| each.get(pause).cloned()).collect();
             request.record_results(previous, &results)

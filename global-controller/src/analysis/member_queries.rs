@@ -81,13 +81,15 @@ impl MemberQueries {
     pub fn start_query(
         &self,
         member: &str,
-        (queries, at_millis): (Vec<ProviderQuery>, i64),
+        tenant: &str,
+        queries: Vec<ProviderQuery>,
+        at_millis: i64,
         now: Instant,
     ) -> Result<QueryHandle<'_>, MemberQueryError> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let id = format!("{}-{number}", self.process_id);
         let timeout_millis = u64::try_from(QUERY_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
-        let query = MemberQuery { id: id.clone(), at_millis, timeout_millis, queries };
+        let query = MemberQuery { id: id.clone(), tenant: tenant.to_owned(), at_millis, timeout_millis, queries };
         let (sender, results) = oneshot::channel();
         let mut state = self.state();
         if state.pending.len() >= MAX_PENDING {
@@ -212,7 +214,7 @@ mod tests {
 
     fn start_query<'a>(member_queries: &'a MemberQueries, member: &str) -> QueryHandle<'a> {
         member_queries
-            .start_query(member, (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), Instant::now())
+            .start_query(member, "", vec![crds::ProviderQuery::Metric("up".to_owned())], 7, Instant::now())
             .unwrap()
     }
 

@@ -12,9 +12,12 @@ use crate::cache::Caches;
 
 /// The `source` metric label for all member queries. It is not a valid source name.
 const SOURCE_LABEL: &str = "(members)";
+/// The number of queries that an agent accepts at once.
+const MAX_BATCH_SIZE: usize = 64;
 
 /// Sends queries to agents and waits for their results.
 pub(super) struct AgentQueries<'a> {
+    pub tenant: &'a str,
     pub caches: &'a Caches,
     pub pending: &'a MemberQueries,
     pub metrics: &'a QueryMetrics,
@@ -33,8 +36,12 @@ impl AgentQueries<'_> {
             }
         }
         let batches = by_member.into_iter().map(|(member, queries)| async move {
-            let (indices, queries): (Vec<_>, _) = queries.into_iter().unzip();
-            indices.into_iter().zip(self.run_batch(member, queries, at).await)
+            let (indices, queries): (Vec<_>, Vec<_>) = queries.into_iter().unzip();
+            let mut results = Vec::new();
+            for batch in queries.chunks(MAX_BATCH_SIZE) {
+                results.extend(self.run_batch(member, batch.to_vec(), at).await);
+            }
+            indices.into_iter().zip(results)
         });
         results.extend(futures::future::join_all(batches).await.into_iter().flatten());
         results.into_values().collect()
@@ -43,7 +50,7 @@ impl AgentQueries<'_> {
     async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Millis) -> Vec<QueryResult> {
         let (started, count) = (Instant::now(), queries.len());
         let response = async {
-            let handle = self.pending.start_query(member, (queries, at), started)?;
+            let handle = self.pending.start_query(member, self.tenant, queries, at, started)?;
             self.caches.streams.wake(member);
             handle.results(QUERY_TIMEOUT).await
         };

@@ -40,8 +40,12 @@ async fn collect_results(replica: &TestReplica, agents: &[(&str, &[f64])]) -> Ve
             }));
         }
     };
-    let agents =
-        AgentQueries { caches: &replica.caches, pending: &replica.member_queries, metrics: &replica.metrics.queries };
+    let agents = AgentQueries {
+        tenant: "",
+        caches: &replica.caches,
+        pending: &replica.member_queries,
+        metrics: &replica.metrics.queries,
+    };
     let querying = agents.run(&requests, due[0].at);
     // The first future is polled first and starts all queries before it waits.
     futures::future::join(querying, responding).await.0

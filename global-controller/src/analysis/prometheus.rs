@@ -2,11 +2,10 @@
 //!
 //! ```text
 //! queries: batches ─▶ sources: by name or address ─▶ client: concurrency permit ─▶ attempt ─▶ attempt … ─▶ result
-//!                                                              circuit breaker ──┘   └─ credentials, TLS
+//!                                                                                    └─ credentials, TLS
 //! ```
 
 mod batch;
-mod circuit_breaker;
 mod client;
 pub(super) mod queries;
 pub(super) mod sources;
@@ -21,6 +20,9 @@ use rollout_core::{Query, QueryTarget};
 
 use queries::{SourceQuery, run_queries};
 use sources::Sources;
+
+/// The tenant of all plans and back-tests. The hub has not admitted their rollouts, so they use no real tenant's share.
+pub(crate) const PLAN_TENANT: &str = "plan";
 
 impl<'q> Provider<SourceQuery<'q>> for Sources {
     async fn start(&self, query: &SourceQuery<'q>) -> QueryResult {
@@ -41,10 +43,10 @@ impl<'q> Provider<SourceQuery<'q>> for Sources {
     }
 }
 
-/// Returns the query for this provider, or `None` for a check or a query that an agent runs.
+/// Returns the query of a back-test, or `None` for a check or a query that an agent runs.
 pub(super) fn source_query(query: &Query, times: EvalTimes) -> Option<SourceQuery<'_>> {
     match (&query.target, &query.check) {
-        (QueryTarget::Source(source), None) => Some(SourceQuery { source, query, times }),
+        (QueryTarget::Source(source), None) => Some(SourceQuery { source, tenant: PLAN_TENANT, query, times }),
         _ => None,
     }
 }

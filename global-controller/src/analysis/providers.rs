@@ -26,22 +26,25 @@ pub(crate) struct Measurer {
 }
 
 /// Returns one result for each query of each request. All requests have the same rollout and evaluation time.
-pub(crate) async fn run_requests(measurer: &Measurer, requests: &[MeasurementRequest]) -> Vec<Vec<QueryResult>> {
+pub(crate) async fn run_requests(
+    measurer: &Measurer,
+    tenant: &str,
+    requests: &[MeasurementRequest],
+) -> Vec<Vec<QueryResult>> {
     let at = requests.first().map_or(0, |request| request.at);
     let (mut for_agents, mut for_sources, mut checks) = (Vec::new(), Vec::new(), Vec::new());
     for query in requests.iter().flat_map(|request| &request.queries) {
         match (&query.target, &query.check) {
             (QueryTarget::Member(member), _) => for_agents.push((member.as_str(), query)),
             (QueryTarget::Source(source), None) => {
-                for_sources.push(SourceQuery { source, query, times: EvalTimes::At(at) });
+                for_sources.push(SourceQuery { source, tenant, query, times: EvalTimes::At(at) });
             }
             (QueryTarget::Source(_), Some(check)) => checks.push(check),
         }
     }
-    let rollout = checks.first().and_then(|check| measurer.caches.hub.read().rollout(&check.rollout).cloned());
-    let tenant = rollout.map(|rollout| rollout.tenant()).unwrap_or_default();
-    let checks = join_all(checks.into_iter().map(|check| run_check(&measurer.web_sources, &tenant, check)));
+    let checks = join_all(checks.into_iter().map(|check| run_check(&measurer.web_sources, tenant, check)));
     let agents = AgentQueries {
+        tenant,
         caches: &measurer.caches,
         pending: &measurer.member_queries,
         metrics: &measurer.metrics.queries,

@@ -197,13 +197,14 @@ async fn measure(
     for request in due_requests {
         match &request.range_violation {
             Some(reason) => {
-                all_samples.extend(request.record_measurement(&previous_samples, &Measurement::inconclusive(reason)));
+                all_samples.push(request.record_measurement(&previous_samples, &Measurement::inconclusive(reason)));
             }
             None => requests.push(request),
         }
     }
-    let mut results = run_requests(measurer, &requests).await;
-    confirm_failed_rates(measurer, &requests, &mut results).await;
+    let tenant = measurer.caches.hub.read().rollout_by_uid(uid).map(|rollout| rollout.tenant()).unwrap_or_default();
+    let mut results = run_requests(measurer, &tenant, &requests).await;
+    confirm_failed_rates(measurer, &tenant, &requests, &mut results).await;
     // A preflight expires, so a slow round must not use up its lifetime.
     for request in requests.iter_mut().filter(|request| request.is_preflight()) {
         request.at = clock::now_millis();
@@ -214,8 +215,9 @@ async fn measure(
         .map(|(request, results)| request.record_results(&previous_samples, results))
         .collect();
     let completed = requests.iter().zip(&results).zip(&samples);
-    let completed: Vec<_> =
-        completed.map(|((request, results), samples)| CompletedMeasurement { request, results, samples }).collect();
+    let completed: Vec<_> = completed
+        .map(|((request, results), sample)| CompletedMeasurement { request, results, sample: sample.as_ref() })
+        .collect();
     // A check that runs once has only this round, so it decides how long the round is kept.
     let recorded = completed
         .iter()
@@ -237,12 +239,17 @@ async fn measure(
 ///
 /// `good` and `total` are separate requests. If Prometheus ingests a late sample between them, they cover different
 /// periods despite the same evaluation time, and a healthy revision appears to fail.
-async fn confirm_failed_rates(measurer: &Measurer, requests: &[MeasurementRequest], results: &mut [Vec<QueryResult>]) {
+async fn confirm_failed_rates(
+    measurer: &Measurer,
+    tenant: &str,
+    requests: &[MeasurementRequest],
+    results: &mut [Vec<QueryResult>],
+) {
     let mut unconfirmed: Vec<_> =
         requests.iter().zip(results).filter(|(request, results)| request.is_failed_rate(results)).collect();
     for _ in 0..2 {
         let repeated: Vec<_> = unconfirmed.iter().map(|(request, _)| (*request).clone()).collect();
-        let mut new_results = run_requests(measurer, &repeated).await.into_iter();
+        let mut new_results = run_requests(measurer, tenant, &repeated).await.into_iter();
         unconfirmed.retain_mut(|(_, results)| {
             // An outage does not cancel a failure.
             let has_value = |result: &QueryResult| matches!(result, QueryResult::Values(values) if !values.is_empty());

@@ -49,7 +49,6 @@ async fn verdicts(replica: &TestReplica) -> Vec<Verdict> {
 fn sample(replica: &TestReplica) -> (SampleKey, Sample) {
     due_measurements(replica).requests[0]
         .record_measurement(&rollout_core::Samples::new(), &Measurement::inconclusive("none"))
-        .remove(0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,7 +107,7 @@ async fn sample_ingested_between_good_and_total_does_not_fail_the_gate() {
     static IS_INGESTED: AtomicBool = AtomicBool::new(false);
     let prometheus = FakePrometheus::start(|query| {
         let is_low = query.contains("broken") || (query.contains("late") && !IS_INGESTED.swap(true, Ordering::SeqCst));
-        Ok(serde_json::json!({"resultType": "scalar", "result": [1, if is_low { "980" } else { "1000" }]}))
+        Ok(serde_json::json!({"resultType": "scalar", "result": [1, if is_low { "900" } else { "1000" }]}))
     })
     .await;
     for (good, verdict) in [("late", Verdict::Pass), ("broken", Verdict::Fail)] {
@@ -163,7 +162,16 @@ async fn obsolete_sample_is_deleted_when_nothing_is_due() {
     let replica = replica_with_two_members().await;
     let (key, sample) = sample(&replica);
     run_one_round(&replica, due_measurements(&replica)).await;
-    replica.write(sample_ops("u", &[(SampleKey { background: true, ..key }, sample)], &[])).await;
+    replica
+        .write(sample_ops(
+            "u",
+            &[(
+                SampleKey { metric: "removed".to_owned(), ..key },
+                Sample { history: rollout_core::SeriesHistory::default(), ..sample },
+            )],
+            &[],
+        ))
+        .await;
     let mut scheduler = scheduler(&replica);
     scheduler.start_rounds(uids());
     scheduler.tasks.join_next().await.unwrap().unwrap();
@@ -204,7 +212,7 @@ async fn rule_54_same_query_gets_the_result_of_its_own_target() {
     let mut requests = vec![due_measurements(&replica).requests.remove(0); 3];
     requests[0].queries[0].target = QueryTarget::Source("unknown".to_owned());
     requests[1].queries[0].target = QueryTarget::Member("m000".to_owned());
-    let results = run_requests(&replica.measurer(), &requests).await;
+    let results = run_requests(&replica.measurer(), "", &requests).await;
     let has_values: Vec<bool> = results.iter().map(|each| matches!(each[0], QueryResult::Values(_))).collect();
     assert_eq!(has_values, [false, false, true], "{results:?}");
     replica.close().await;

@@ -12,10 +12,9 @@ use crds::{QueryResult, WebCheck, WebMethod};
 use parking_lot::Mutex;
 use reqwest::header::{CONTENT_LENGTH, HeaderMap};
 use reqwest::{Client, StatusCode};
-use tokio::sync::Semaphore;
 
+use super::permits::SourcePermits;
 use crate::cache::SharedSettings;
-use crate::common::fair_pool::NamedSemaphores;
 use crate::config::remote::{CredentialPurpose, RequestError, Secrets, ServerClient};
 use crate::config::{HeaderSource, WebSourceConfig};
 
@@ -45,9 +44,7 @@ pub(crate) struct WebSources {
 struct Source {
     config: WebSourceConfig,
     client: ServerClient,
-    permits: Semaphore,
-    /// A tenant gets at most half of the permits, so that its slow requests leave room for those of others.
-    tenant_permits: NamedSemaphores,
+    permits: SourcePermits,
 }
 
 /// A request that its source allows.
@@ -61,8 +58,7 @@ impl<'q> Provider<WebQuery<'q>> for WebSources {
     async fn start(&self, &WebQuery { rollout, tenant, check }: &WebQuery<'q>) -> QueryResult {
         let measure = async {
             let request = self.prepare_request(check)?;
-            let Source { permits, tenant_permits, .. } = &*request.source;
-            let turn = async { (tenant_permits.get(tenant).acquire_owned().await, permits.acquire().await) };
+            let turn = request.source.permits.acquire(tenant);
             // The permits are held during the evaluation, so they also limit the number of bodies in memory.
             let _permits = tokio::time::timeout(QUEUE_TIMEOUT, turn).await.map_err(|_| {
                 QueryResult::Unavailable(
@@ -100,8 +96,7 @@ impl WebSources {
             Arc::new(Source {
                 config: config.clone(),
                 client: ServerClient::new(&config.server, self.secrets.clone(), CredentialPurpose::Web),
-                permits: Semaphore::new(config.max_concurrent),
-                tenant_permits: NamedSemaphores::new(config.max_concurrent.div_ceil(2)),
+                permits: SourcePermits::new(config.max_concurrent),
             })
         });
         Some(Arc::clone(source))

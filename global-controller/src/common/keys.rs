@@ -33,8 +33,7 @@
 //!
 //! The generation of an assignment's fence is the store revision at which the assignment's key last changed.
 //!
-//! A sample key has `-` in place of the member if the metric is measured once for all members. The metric has the
-//! prefix `+` if it is measured in the background.
+//! A sample key has `-` in place of the member if the metric is measured once for all members.
 
 use crds::Revision;
 use rollout_core::SampleKey;
@@ -143,7 +142,7 @@ impl<'a> Key<'a> {
             ["retained", uid, member] => Self::Retained { uid, member },
             ["samples", uid, metric, member] => {
                 let member = (*member != NO_MEMBER).then_some(*member);
-                Self::Sample { uid, key: SampleKey::from_encoded(metric, member) }
+                Self::Sample { uid, key: SampleKey::new(metric, member) }
             }
             ["alerts", fingerprint] => Self::Alert { fingerprint },
             ["outbox", _, _] => Self::Outbox,
@@ -242,7 +241,7 @@ pub(crate) fn samples_of(uid: &str) -> String {
 }
 
 pub(crate) fn sample(uid: &str, key: &SampleKey) -> String {
-    format!("samples/{uid}/{}/{}", key.encoded_metric(), key.member.as_deref().unwrap_or(NO_MEMBER))
+    format!("samples/{uid}/{}/{}", key.metric, key.member.as_deref().unwrap_or(NO_MEMBER))
 }
 
 pub(crate) fn alert(fingerprint: &str) -> String {
@@ -266,11 +265,7 @@ mod tests {
     use super::*;
 
     fn metric_key(member: Option<&str>) -> SampleKey {
-        SampleKey { metric: "success-rate".to_owned(), member: member.map(str::to_owned), background: false }
-    }
-
-    fn background_key(member: Option<&str>) -> SampleKey {
-        SampleKey { background: true, ..metric_key(member) }
+        SampleKey { metric: "success-rate".to_owned(), member: member.map(str::to_owned) }
     }
 
     #[test]
@@ -298,8 +293,6 @@ mod tests {
             (claims("u"), Key::Claims { uid: "u" }),
             (sample("u", &metric_key(Some("m"))), Key::Sample { uid: "u", key: metric_key(Some("m")) }),
             (sample("u", &metric_key(None)), Key::Sample { uid: "u", key: metric_key(None) }),
-            (sample("u", &background_key(Some("m"))), Key::Sample { uid: "u", key: background_key(Some("m")) }),
-            (sample("u", &background_key(None)), Key::Sample { uid: "u", key: background_key(None) }),
             (retained("u", "m"), Key::Retained { uid: "u", member: "m" }),
             (alert("7a"), Key::Alert { fingerprint: "7a" }),
             (outbox("u", 7), Key::Outbox),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use std::str::FromStr;
 
-use crds::{GateMode, Percentage, QueryLanguage};
+use crds::{GateMode, MetricConvention, Percentage, QueryLanguage};
 use rollout_core::{DefaultRate, GateSettings, Origin, Template};
 use serde::Deserialize;
 
@@ -32,6 +32,7 @@ pub(super) struct Section {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct SuccessRateSection {
     minimum: Option<String>,
+    convention: Option<MetricConvention>,
     /// A PromQL template that counts successful requests.
     good: Option<String>,
     /// A PromQL template that counts all requests.
@@ -48,7 +49,7 @@ pub(super) fn validate(
     problems: &mut Problems,
 ) -> GateSettings {
     let Section { when_unconfigured, success_rate, allowed_prometheus_origins } = section;
-    let SuccessRateSection { minimum, good, total, min_requests } = success_rate;
+    let SuccessRateSection { minimum, convention, good, total, min_requests } = success_rate;
     let default = DefaultRate::default();
     problems.require(good.is_some() == total.is_some(), "gates.successRate", || {
         "good and total must be set together".to_owned()
@@ -60,8 +61,13 @@ pub(super) fn validate(
     let language = source_configs.first().map(|source| source.query_language).unwrap_or_default();
     let success_rate = DefaultRate {
         minimum: parse_field::<Percentage>("minimum", minimum.as_deref(), problems).unwrap_or(default.minimum),
-        good: check_query("good", good.as_deref(), language, problems).unwrap_or(default.good),
-        total: check_query("total", total.as_deref(), language, problems).unwrap_or(default.total),
+        convention: convention.unwrap_or_default(),
+        queries: check_query("good", good.as_deref(), language, problems).zip(check_query(
+            "total",
+            total.as_deref(),
+            language,
+            problems,
+        )),
         min_requests,
     };
     let allowed_origins = check_origins(&allowed_prometheus_origins, problems);
@@ -137,19 +143,20 @@ mod tests {
     fn default_gate_requires_99_5_percent_of_100_requests() {
         let (settings, problems) = parse_section("{}");
         assert_eq!(problems, "");
-        let DefaultRate { minimum, min_requests, good, total } = settings.success_rate;
+        let DefaultRate { minimum, min_requests, convention, queries } = settings.success_rate;
         assert_eq!((minimum.to_string().as_str(), min_requests), ("99.5%", 100));
-        assert!(good.selects_member() && total.selects_member());
-        assert_eq!((promql::validate_query("good", &good), promql::validate_query("total", &total)), (None, None));
+        assert_eq!((convention, queries), (MetricConvention::Prometheus, None));
     }
 
     #[test]
     fn configured_values_override_defaults() {
-        let (settings, problems) = parse_section("{successRate: {minimum: '99%', good: a, total: b, minRequests: 7}}");
+        let (settings, problems) =
+            parse_section("{successRate: {minimum: '99%', convention: Istio, good: a, total: b, minRequests: 7}}");
         assert_eq!(problems, "");
-        let DefaultRate { minimum, min_requests, good, total } = settings.success_rate;
+        let DefaultRate { minimum, min_requests, convention, queries } = settings.success_rate;
         assert_eq!((minimum.to_string().as_str(), min_requests), ("99%", 7));
-        assert_eq!((good.as_str(), total.as_str()), ("a", "b"));
+        let (good, total) = queries.unwrap();
+        assert_eq!((convention, good.as_str(), total.as_str()), (MetricConvention::Istio, "a", "b"));
     }
 
     #[test]

@@ -81,7 +81,7 @@ async fn member_query_wakes_stream_on_follower() {
         pair.follower.caches.liveness.record_local_heartbeat("m");
         pair.leader
             .member_queries
-            .start_query("m", (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), Instant::now())
+            .start_query("m", "", vec![crds::ProviderQuery::Metric("up".to_owned())], 7, Instant::now())
             .unwrap()
     };
     pair.forward_once(start_query).await;

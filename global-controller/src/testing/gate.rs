@@ -102,7 +102,7 @@ pub(crate) async fn replica_with_analysis(
         "spec": {
             "targetClusters": members,
             "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
-            "rolloutStrategy": {"maxConcurrency": "100%", "canary": {"steps": [{"setWeight": 100, "pause": 86_400}]}},
+            "rolloutStrategy": {"minReadySeconds": 0, "maxConcurrency": "100%", "canary": {"steps": [{"setWeight": 100, "pause": 86_400}]}},
             "analysis": analysis,
         },
     });

@@ -21,7 +21,7 @@ pub(crate) fn checkout(patch: &Value) -> ClusterScopeRollout {
         "spec": {
             "targetClusters": MEMBERS,
             "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
-            "rolloutStrategy": {"canary": {"steps": [{"setWeight": 50}]}},
+            "rolloutStrategy": {"minReadySeconds": 0, "canary": {"steps": [{"setWeight": 50}]}},
         },
     });
     merge(&mut object, patch);

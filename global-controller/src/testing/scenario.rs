@@ -34,7 +34,7 @@ impl Scenario {
             "spec": {
                 "clusterSelector": {"matchLabels": {"env": "prod"}},
                 "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "v2"}},
-                "rolloutStrategy": {"maxConcurrency": "100%", "canary": {"steps": [{"setWeight": 50}]}},
+                "rolloutStrategy": {"minReadySeconds": 0, "maxConcurrency": "100%", "canary": {"steps": [{"setWeight": 50}]}},
             },
         });
         let rollout = Arc::new(validate(&serde_json::from_value(object).unwrap()).unwrap());

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use global_controller::analysis::{QueryFailure, QueryOutput};
+use global_controller::analysis::{EvalTimes, QueryFailure, QueryOutput};
 use global_controller::config::HeaderSource;
 use global_controller::{Credentials, Headers, SourceConfig};
 use tokio::net::TcpListener;
@@ -37,7 +37,7 @@ fn json(text: impl Into<String>) -> Response {
 }
 
 #[tokio::test]
-async fn rule_27_unresponsive_server_times_out_and_opens_the_circuit() {
+async fn rule_27_unresponsive_server_times_out() {
     // The kernel accepts connections, but nothing reads from them.
     let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     unresponsive.set_nonblocking(true).unwrap();
@@ -57,14 +57,6 @@ async fn rule_27_unresponsive_server_times_out_and_opens_the_circuit() {
         assert_eq!(timeout(TIMEOUT, query).await.unwrap(), QueryOutput::Failed(QueryFailure::Timeout));
         assert!(new_attempts() <= 1, "the query was retried after its deadline");
     }
-
-    // The circuit breaker has counted two failures so far, because an attempt that the caller's deadline cuts short
-    // does not count. The fifth failure opens the circuit.
-    assert_eq!(expect_failure(&sources, "1").await, QueryFailure::Timeout);
-    assert_eq!(new_attempts(), 2);
-    assert_eq!(expect_failure(&sources, "1").await, QueryFailure::Timeout);
-    assert_eq!(expect_failure(&sources, "1").await, QueryFailure::CircuitOpen(QueryFailure::Timeout.to_string()));
-    assert_eq!(new_attempts(), 1, "there was a sixth attempt");
 }
 
 #[tokio::test]
@@ -149,7 +141,7 @@ async fn login_page_is_invalid_and_oversized_body_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_queries_are_limited() {
+async fn tenant_gets_half_of_the_concurrent_queries() {
     // The server holds every request until `released` is set.
     let (in_flight, released) = (watch::Sender::new(0), watch::Sender::new(false));
     let max_in_flight = Arc::new(AtomicUsize::new(0));
@@ -167,7 +159,7 @@ async fn concurrent_queries_are_limited() {
         }
     })
     .await;
-    let sources = sources(SourceConfig { max_concurrent: 3, timeout: TIMEOUT, ..config(&address) });
+    let sources = sources(SourceConfig { max_concurrent: 6, timeout: TIMEOUT, ..config(&address) });
     let queries = futures::future::join_all((0..12).map(|_| run_query(&sources, "1")));
     let late_query = async {
         timeout(TIMEOUT, in_flight.subscribe().wait_for(|count| *count >= 3)).await.unwrap().unwrap();
@@ -180,4 +172,36 @@ async fn concurrent_queries_are_limited() {
     assert_eq!(late_result, QueryOutput::Failed(QueryFailure::Busy));
     assert!(results.iter().all(|result| *result == QueryOutput::Scalar(1.0)), "{results:?}");
     assert_eq!(max_in_flight.load(Ordering::SeqCst), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_27_slow_tenants_do_not_block_another() {
+    let in_flight = watch::Sender::new(0);
+    let counter = in_flight.clone();
+    let address = start_fake_server(move |request: Request| {
+        let in_flight = counter.clone();
+        async move {
+            let body = axum::body::to_bytes(request.into_body(), 4096).await.unwrap();
+            if String::from_utf8_lossy(&body).contains("slow") {
+                in_flight.send_modify(|count| *count += 1);
+                std::future::pending::<()>().await;
+            }
+            json(SCALAR_ONE)
+        }
+    })
+    .await;
+    let hour = Duration::from_hours(1);
+    let sources = sources(SourceConfig { max_concurrent: 8, timeout: hour, ..config(&address) });
+    let slow = ["a", "b", "c"]
+        .repeat(8)
+        .into_iter()
+        .map(|tenant| sources.query_at_times("central", tenant, "slow", EvalTimes::At(0), Instant::now() + hour));
+    let other = async {
+        timeout(TIMEOUT, in_flight.subscribe().wait_for(|count| *count >= 8)).await.unwrap().unwrap();
+        run_query(&sources, "1").await
+    };
+    tokio::select! {
+        results = futures::future::join_all(slow) => panic!("{results:?}"),
+        result = other => assert_eq!(result, QueryOutput::Scalar(1.0)),
+    }
 }

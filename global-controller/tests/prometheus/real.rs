@@ -64,7 +64,6 @@ async fn rule_27_invalid_query_fails_with_the_servers_message() {
     let QueryFailure::BadQuery(message) = expect_failure(&sources, many_to_many_query).await else { panic!() };
     assert!(message.contains("many-to-many") || message.contains("multiple matches"), "{message}");
     assert!(matches!(expect_failure(&sources, "up[5m]").await, QueryFailure::BadQuery(_)));
-    // Invalid queries never open the circuit.
     for _ in 0..20 {
         assert!(matches!(expect_failure(&sources, "rate(").await, QueryFailure::BadQuery(_)));
     }
@@ -80,7 +79,7 @@ async fn rule_27_invalid_query_fails_with_the_servers_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_27_outage_opens_the_circuit_and_recovery_closes_it() {
+async fn rule_27_queries_fail_during_an_outage_and_succeed_after_it() {
     let dir = TestDir::new("outage").unwrap();
     let prometheus = start_prometheus(dir.path(), None).await;
     let sources = sources(config(prometheus.url()));
@@ -94,11 +93,9 @@ async fn rule_27_outage_opens_the_circuit_and_recovery_closes_it() {
         let causes: &[&str] = if attempt == 0 { &["refused", "closed", "reset", "broken pipe"] } else { &["refused"] };
         assert!(causes.iter().any(|cause| message.to_lowercase().contains(cause)), "{message}");
     }
-    let failure = expect_failure(&sources, "1").await;
-    assert!(matches!(&failure, QueryFailure::CircuitOpen(cause) if cause.contains("refused")), "{failure:?}");
 
     prometheus.part().start().await.unwrap();
-    wait_for("the circuit to close", TIMEOUT, || async {
+    wait_for("a query to succeed", TIMEOUT, || async {
         let result = run_query(&sources, "1").await;
         Ok(if result == QueryOutput::Scalar(1.0) { Ok(()) } else { Err(format!("{result:?}")) })
     })
@@ -108,7 +105,7 @@ async fn rule_27_outage_opens_the_circuit_and_recovery_closes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_27_slow_query_times_out_without_opening_the_circuit() {
+async fn rule_27_slow_query_times_out_without_affecting_others() {
     let dir = TestDir::new("slow").unwrap();
     let prometheus = start_prometheus(dir.path(), None).await;
     let short_timeout = SourceConfig { timeout: Duration::from_secs(1), ..config(prometheus.url()) };

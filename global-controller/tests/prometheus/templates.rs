@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::common::{config, run_query, sources, values};
 
 /// The Unix time at which `run_query` evaluates.
-const END: usize = 1_700_000_000;
+pub const END: usize = 1_700_000_000;
 /// The time between samples, in seconds. It exceeds Prometheus's lookback, so an omitted sample is an absent series.
 const STEP: usize = 360;
 
@@ -77,7 +77,7 @@ fn to_open_metrics(suites: &[Suite]) -> String {
     text + "# EOF\n"
 }
 
-async fn start_backfilled(test_dir: &TestDir, samples: &str) -> Prometheus {
+pub async fn start_backfilled(test_dir: &TestDir, samples: &str) -> Prometheus {
     let assets = Assets::ensure(&[Tool::Prometheus, Tool::Promtool], &Progress::stderr()).await.unwrap();
     let dir = test_dir.path();
     std::fs::write(dir.join("samples"), samples).unwrap();
@@ -112,7 +112,6 @@ async fn measure(sources: &Sources, spec: &Value, namespace: &str) -> rollout_co
             total: total.parse().unwrap(),
             minimum: render(&rate["minimum"]).parse().unwrap(),
             min_requests: defaults.min_requests,
-            confidence: None,
         };
         (rule, vec![good, total])
     } else {

@@ -77,8 +77,10 @@ async fn rule_23_batched_queries_match_individual_queries() {
     let at = first + (count - 1) * step;
     let queries: Vec<Query> =
         QUERIES.iter().flat_map(|template| (0..MEMBERS).map(|member| query(template, member))).collect();
-    let requests: Vec<SourceQuery<'_>> =
-        queries.iter().map(|query| SourceQuery { source: "central", query, times: EvalTimes::At(at) }).collect();
+    let requests: Vec<SourceQuery<'_>> = queries
+        .iter()
+        .map(|query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(at) })
+        .collect();
     let batched: Vec<QueryOutput> = run_queries(&sources, &requests).await.into_iter().flatten().collect();
     assert_eq!(batched.len(), requests.len());
     // Three requests per batchable query, and one per member for the others.

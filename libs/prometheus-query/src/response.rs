@@ -65,9 +65,6 @@ pub enum QueryFailure {
     /// The response is not in the Prometheus API format.
     #[error("invalid response: {0}")]
     InvalidResponse(String),
-    /// The circuit breaker is open after repeated failures. Contains the last of them.
-    #[error("circuit breaker open: {0}")]
-    CircuitOpen(String),
     /// The source's concurrency limit was reached until the deadline.
     #[error("too many concurrent queries to the server")]
     Busy,
@@ -87,7 +84,7 @@ impl QueryFailure {
     /// Returns whether the cause is an outage or overload of the server, and not the query or the configuration.
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Timeout | Self::Unreachable(_) | Self::Warning(_) | Self::CircuitOpen(_) | Self::Busy => true,
+            Self::Timeout | Self::Unreachable(_) | Self::Warning(_) | Self::Busy => true,
             Self::Http { status, .. } => matches!(status, 408 | 429 | 500..),
             Self::BadQuery(_)
             | Self::TooLarge { .. }
@@ -107,7 +104,6 @@ impl QueryFailure {
             Self::TooLarge { .. } => "too_large",
             Self::Warning(_) => "warning",
             Self::InvalidResponse(_) => "invalid_response",
-            Self::CircuitOpen(_) => "circuit_open",
             Self::Busy => "busy",
             Self::Misconfigured(_) => "misconfigured",
             Self::UnknownSource(_) => "unknown_source",
@@ -171,8 +167,6 @@ pub enum ServerHealth {
     Healthy,
     /// The server or the network failed. A retry may succeed, and repeated failures indicate an outage.
     Unhealthy,
-    /// The attempt ended before it revealed anything about the server.
-    Unknown,
 }
 
 /// A response and what it revealed about the server's health.

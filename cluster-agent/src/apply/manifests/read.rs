@@ -15,6 +15,7 @@ use crate::cluster::assignment::{Assignment, FinishedJob};
 use crate::cluster::chunks::Head;
 use crate::cluster::watch_scopes::{WatchRegistry, WatchScope};
 use crate::cluster::{self, limits, objects};
+use crate::health::footprint::Footprint;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 
 /// The stored state and live objects of a rollout, as read for one reconcile.
@@ -32,6 +33,17 @@ pub struct RolloutObjects {
     pub(super) forbidden_objects: Vec<ObjectRef>,
     /// Jobs that have finished and been deleted.
     pub finished_jobs: Vec<FinishedJob>,
+}
+
+impl RolloutObjects {
+    /// Returns what the live objects deploy.
+    pub fn footprint(&self) -> Footprint {
+        let mut footprint = Footprint::default();
+        for live in self.live_objects.0.iter().flat_map(|(_, live)| live) {
+            footprint.add(&live.footprint);
+        }
+        footprint
+    }
 }
 
 impl Applier {

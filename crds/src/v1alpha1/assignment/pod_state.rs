@@ -9,10 +9,24 @@ pub enum PodState {
     /// No pod is failing. Pods are missing, pending, starting, terminating or on a node that is down, as after scaling,
     /// a drain or a restart.
     Disrupted,
+    /// A container that had been running for a while has crashed, and is starting again.
+    Restarted,
     /// No pod is failing, but a kubelet has just evicted one, possibly for the pod's own resource usage.
     Evicted,
     /// A pod that was ready is no longer ready, although its node is.
     Unready,
     /// A container crashes or cannot start.
     Crashing,
+    /// A container of the revision has crashed repeatedly, whether or not its pod is ready now.
+    CrashLooping,
+}
+
+/// A container of the revision that has crashed and may crash again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecentCrash {
+    /// The number of its crashes that count against the revision.
+    pub count: i32,
+    /// The pod, the container and the exit code.
+    #[schemars(length(max = 1024))]
+    pub message: String,
 }

@@ -170,6 +170,11 @@ pub struct AssignedManifests {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub health_check_exprs: Vec<HealthCheckExpr>,
+    /// The rollout's successRate.workloads. The agent follows the restarts of those in the namespaces that Argo CD or
+    /// Flux deploys to. At most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub workloads: Vec<crate::MeasuredWorkload>,
     /// The objects, with overrides applied. Empty for Rollback and Withdraw. At most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]

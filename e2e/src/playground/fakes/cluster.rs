@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::behavior::Behavior;
 use super::ledger::Ledger;
 use crate::playground::samples;
-use crate::playground::traffic::Traffic;
+use crate::playground::traffic::{Traffic, simulated_deployment};
 
 /// The version of every workload before its first update.
 pub const INITIAL_VERSION: &str = "v1";
@@ -280,7 +280,7 @@ impl FakeCluster {
             Some((workload.spec.workload.as_ref()?.name.as_str(), workload.content.version.as_str()))
         });
         let versions = [("checkout", INITIAL_VERSION)].into_iter().chain(known);
-        let pods = versions.map(|(name, version)| (name.to_owned(), vec![version.to_owned(); PODS.into()]));
+        let pods = versions.map(|(name, version)| simulated_deployment(name, version));
         traffic.set_pods(&self.member, pods.collect());
     }
 }

@@ -6,28 +6,34 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 
 use super::super::samples;
+use super::rules::NEIGHBORS;
 
 /// Request timeout. A local API server responds in milliseconds unless it is stopped.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Image tags of the ready pods by workload name, one entry per pod.
-pub(super) type Pods = BTreeMap<String, Vec<String>>;
+/// Image tags of the ready pods by workload name and pod name.
+pub(super) type Pods = BTreeMap<String, BTreeMap<String, String>>;
 
-/// Returns the image tags of a member's ready pods.
+/// Returns the image tags of a member's ready pods, and those of the simulated neighbors.
 pub(super) async fn list_ready_pods(client: &Client) -> Result<Pods> {
     let pods: Api<Pod> = Api::namespaced(client.clone(), samples::NAMESPACE);
     let list =
         tokio::time::timeout(DEADLINE, pods.list(&ListParams::default())).await.context("timed out listing pods")??;
-    let mut found = Pods::new();
+    let mut found: Pods = NEIGHBORS.iter().map(|(name, _)| simulated_deployment(name, "v1")).collect();
     for pod in list.items.iter().filter(|pod| is_ready(pod)) {
         if let Some((workload, tag)) = workload_and_tag(pod) {
-            found.entry(workload).or_default().push(tag);
+            found.entry(workload).or_default().insert(pod.name_any(), tag);
         }
     }
     Ok(found)
+}
+
+/// Returns an entry of [`Pods`] for a Deployment that exists only in the metrics.
+pub(crate) fn simulated_deployment(name: &str, tag: &str) -> (String, BTreeMap<String, String>) {
+    (name.to_owned(), [(format!("{name}-7d9c8b6f54-x2k9p"), tag.to_owned())].into())
 }
 
 fn is_ready(pod: &Pod) -> bool {

@@ -9,9 +9,14 @@ use serde::{Deserialize, Serialize};
 const REQUESTS_PER_SECOND: f64 = 50.0;
 /// Maximum request rate. No test needs more, so a higher value is a mistake.
 const MAX_REQUESTS_PER_SECOND: f64 = 1e6;
-/// Default failures per 1,000 requests, or 1 in 100,000. A higher rate could fail a gate whose window is only a few
-/// seconds.
-const DEFAULT_ERROR_PERMILLE: f64 = 0.01;
+/// Default failures per 1,000 requests: a good service, with a success rate of 99.95%.
+const DEFAULT_ERROR_PERMILLE: f64 = 0.5;
+/// Other teams' workloads on each member, which no rule affects. A gate that included the first would fail good releases,
+/// and one that included the second would pass bad ones.
+pub(super) const NEIGHBORS: [(&str, Behavior); 2] = [
+    ("checkout-legacy", Behavior { requests_per_second: 10.0, success_ratio: 0.5, silent: false }),
+    ("search", Behavior { requests_per_second: 5000.0, success_ratio: 1.0, silent: false }),
+];
 /// Rule key that matches every member without its own rule.
 pub const ALL_MEMBERS: &str = "*";
 
@@ -22,7 +27,7 @@ pub type Rules = BTreeMap<String, Rule>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Rule {
-    /// Failures per 1,000 requests, from 0 to 1000. Defaults to the tag's suffix (`-e8` means 8), or else 0.01.
+    /// Failures per 1,000 requests, from 0 to 1000. Defaults to the tag's suffix (`-e8` means 8), or else 0.5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_permille: Option<f64>,
     /// Requests per second to each workload, from 0 to 1,000,000, split evenly across its pods. Defaults to 50.
@@ -123,7 +128,7 @@ mod tests {
             assert_eq!(error_permille_of(tag), permille, "{tag}");
         }
         for tag in ["v2", "v2-e", "v2-e1001", "v2-e-1", "v2-edge", "v2-eNaN", "e2"] {
-            assert_eq!(error_permille_of(tag), 0.01, "{tag}");
+            assert_eq!(error_permille_of(tag), 0.5, "{tag}");
         }
     }
 
@@ -143,7 +148,7 @@ mod tests {
         );
         assert_eq!(
             resolve("member-3", "v2"),
-            Behavior { requests_per_second: 20.0, success_ratio: 0.99999, silent: false }
+            Behavior { requests_per_second: 20.0, success_ratio: 0.9995, silent: false }
         );
     }
 

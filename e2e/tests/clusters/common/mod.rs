@@ -46,8 +46,7 @@ pub const V4: &str = "registry.example.com/checkout:v4";
 /// An image whose pods never become ready.
 pub const BAD: &str = "registry.example.com/checkout:never-ready-3";
 
-/// High-volume traffic for a good image with some errors. At the default rate, a 5s window has so few requests that one
-/// error can fail a 99.5% gate.
+/// Enough requests for a verdict after a few seconds.
 pub const HIGH_TRAFFIC: Rule = Rule { rps: Some(1_000.0), error_permille: None, silent: None };
 
 pub const EAST: &str = "prod-us-east";

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use crds::{CheckResult, MeasurementRound, MetricRound, QueryResult, Verdict};
 
 use super::request::MeasurementRequest;
+use crate::gate::measure::parse_request_counts;
 use crate::gate::sample::CheckPhase;
 use crate::{Rule, Sample, SampleKey};
 
@@ -21,15 +22,15 @@ pub struct CompletedMeasurement<'a> {
     pub request: &'a MeasurementRequest,
     /// The results of its queries. Empty if no query was sent.
     pub results: &'a [QueryResult],
-    /// The resulting samples.
-    pub samples: &'a [(SampleKey, Sample)],
+    /// The resulting sample.
+    pub sample: Option<&'a (SampleKey, Sample)>,
 }
 
 impl<'a> CompletedMeasurement<'a> {
     /// Returns the sample that the history shows. A preflight, a cancellation and an unfinished check have none.
     pub fn recorded_sample(&self) -> Option<&'a (SampleKey, Sample)> {
         let is_finished = |sample: &Sample| sample.check_phase().is_none_or(|phase| phase == CheckPhase::Finished);
-        self.samples.first().filter(|(_, sample)| self.request.metric().is_some() && is_finished(sample))
+        self.sample.filter(|(_, sample)| self.request.metric().is_some() && is_finished(sample))
     }
 }
 
@@ -78,7 +79,10 @@ pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<Measurement
         // Failed members first, then those closest to the threshold. The sort is stable.
         values.sort_by_key(|(_, _, verdict)| *verdict != Verdict::Fail);
         let member_values = values.into_iter().filter(|(member, ..)| !member.is_empty()).take(MAX_MEMBERS);
-        metric_round.members = member_values.map(|(member, value, _)| (member, value)).collect();
+        for (member, value, _) in member_values {
+            // A member with several workloads shows the worst.
+            metric_round.members.entry(member).or_insert(value);
+        }
     }
     Some(round)
 }
@@ -102,12 +106,9 @@ fn empty_round(rule: &Rule) -> MetricRound {
 /// Returns `(value of the measurement, value of the control group)`, or `None` if there is no finite value. Only a
 /// comparison has a control group value.
 fn chart_values(completed: &CompletedMeasurement<'_>, sample: &Sample) -> Option<(f64, Option<f64>)> {
-    let first_value = |result: &QueryResult| result.values().ok()?.first().copied();
     let (value, control) = match (&completed.request.metric()?.rule, completed.results) {
-        (Rule::SuccessRate { .. }, [good, total]) => {
-            let share = first_value(good)? / first_value(total)?;
-            // The rate of zero requests is NaN, which `min` would turn into 1.
-            (if share.is_finite() { share.min(1.0) } else { share }, None)
+        (Rule::SuccessRate { .. }, results) => {
+            (parse_request_counts(results).ok().filter(|window| window.total > 0.0)?.success_rate(), None)
         }
         (Rule::Drop { .. }, _) => {
             let (updated, control) = sample.comparison.as_ref()?.success_rates()?;
@@ -132,16 +133,19 @@ mod tests {
         let metric = Metric {
             name: "errors".to_owned(),
             rule,
+            workloads: Vec::new(),
             source: crate::MetricSource::default(),
             schedule: crate::AnalysisSchedule::default(),
         };
-        let key = SampleKey { metric: metric.name.clone(), member: member.map(str::to_owned), background: false };
+        let key = SampleKey { metric: metric.name.clone(), member: member.map(str::to_owned) };
         MeasurementRequest {
             stage: String::new(),
             key,
             gate: GateId { run: 1, step: 1, started_at: 0 },
             step_number: 2,
-            background_series: None,
+            analysis: GateId::default(),
+            rate_count: 1,
+            blip_seconds: 0,
             revision: Revision("7a".into()),
             queries: Vec::new(),
             at: 9000,
@@ -168,8 +172,9 @@ mod tests {
             })
             .collect();
         let completed = requests.iter().zip(&results).zip(&samples);
-        let completed: Vec<_> =
-            completed.map(|((request, results), samples)| CompletedMeasurement { request, results, samples }).collect();
+        let completed: Vec<_> = completed
+            .map(|((request, results), samples)| CompletedMeasurement { request, results, sample: Some(samples) })
+            .collect();
         let round = build_round(&completed).unwrap();
         assert_eq!((round.at, round.step), (9000, 2));
         let errors = &round.metrics["errors"];
@@ -188,7 +193,8 @@ mod tests {
         let samples = request.record_measurement(&crate::Samples::default(), &Measurement::inconclusive("no answer"));
         let results = [QueryResult::Failed("no answer".to_owned())];
         let round =
-            build_round(&[CompletedMeasurement { request: &request, results: &results, samples: &samples }]).unwrap();
+            build_round(&[CompletedMeasurement { request: &request, results: &results, sample: Some(&samples) }])
+                .unwrap();
         let errors = &round.metrics["errors"];
         assert_eq!((errors.unknown, errors.spread, errors.at_least), (1, None, Some(1.0)));
     }

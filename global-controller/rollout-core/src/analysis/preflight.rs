@@ -20,9 +20,9 @@ use crate::{
 };
 
 /// The metric name in the keys of preflight samples. It is not a DNS label, so no metric has it.
-pub(super) const SERIES: &str = "_preflight";
+pub(crate) const SERIES: &str = "_preflight";
 /// The value of `{{window}}`, in seconds. It covers several scrapes of a slow Prometheus.
-const WINDOW_SECONDS: i64 = 300;
+pub(crate) const WINDOW_SECONDS: i64 = 300;
 /// The first delay before a failed preflight is repeated. It grows with each attempt, up to [`REFRESH_MILLIS`].
 const RETRY_MILLIS: Millis = 5_000;
 /// The age at which the preflight of a waiting member is repeated. It equals the default interval of a gate.
@@ -90,8 +90,7 @@ impl<'a> Preflight<'a> {
         let is_current = run.is_progressing() && stage == run.stage_index && !run.gating.skips_preflight;
         let has_source =
             |gate: &&Gate| !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
-        let gate =
-            run.gating.gate.as_ref().filter(|gate| is_current && run.measures_from(run.step, gate)).filter(has_source);
+        let gate = run.gating.gate.as_ref().filter(|_| is_current && run.measures_from(run.step)).filter(has_source);
         let has_policy = (run.is_progressing() || run.phase == RunPhase::Succeeded)
             && inputs.hub.policies.analyses_for(run).next().is_some();
         (gate.is_some() || has_policy).then(|| Self { run, stage, gate, records: records.clone(), inputs })
@@ -248,7 +247,11 @@ impl<'a> Preflight<'a> {
             };
             queries.extend(self.run.render_metric(metric, scope, self.inputs).ok()?);
             let requires_one_series = metric.rule.requires_one_series();
-            owners.resize(queries.len(), PreflightMetric { name: metric.name.clone(), requires_one_series });
+            let has_optional_workloads = metric.workloads.is_empty() && self.run.workloads_of(metric).len() > 1;
+            owners.resize(
+                queries.len(),
+                PreflightMetric { name: metric.name.clone(), requires_one_series, has_optional_workloads },
+            );
         }
         Some((owners, queries))
     }
@@ -275,5 +278,5 @@ fn repeat_at(sample: &Sample) -> Millis {
 }
 
 fn key(member: &str) -> SampleKey {
-    SampleKey { metric: SERIES.to_owned(), member: Some(member.to_owned()), background: false }
+    SampleKey::new(SERIES, Some(member))
 }

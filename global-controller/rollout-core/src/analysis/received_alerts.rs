@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crds::{ObjectRef, Verdict};
+
 use super::ActiveGate;
 use crate::common::format;
 use crate::{AlertKind, AlertRule, Inputs, LOST_ALERTS_PREFIX, Millis, ReceivedAlert, RolloutState, Run, WatchdogRule};
@@ -31,6 +33,29 @@ impl AlertRule {
         let has_label = |(name, value): (&String, &String)| alert.labels.get(name) == Some(value);
         let watchdog = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.alertname == alert.name());
         !watchdog && !AlertKind::is_own_name(alert.name()) && self.labels.iter().all(has_label)
+    }
+
+    /// Returns whether an alert is about the release, as far as its `rollout` and `namespace` labels show (rule 29).
+    fn concerns(&self, alert: &ReceivedAlert, run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
+        if alert.labels.get(ROLLOUT).is_some_and(|rollout| *rollout != state.header.name) {
+            return self.labels.contains_key(ROLLOUT);
+        }
+        let Some(namespace) = alert.namespace() else { return true };
+        let includes = |names: &[String]| names.iter().any(|name| name == namespace || name == "*");
+        let is_managed_on = |member: &String| {
+            let observed = inputs.report(member).and_then(|(_, report)| report.workload.as_ref());
+            observed.is_some_and(|observed| includes(&observed.target_namespaces))
+        };
+        if let Some(matched) = self.labels.get(ReceivedAlert::NAMESPACE) {
+            return matched == namespace;
+        }
+        if includes(&self.namespaces) || deploys_to(&run.payload, namespace) {
+            return true;
+        }
+        match alert.labels.get(&self.cluster_label) {
+            Some(member) => is_managed_on(member),
+            None => state.started_members().iter().any(is_managed_on),
+        }
     }
 
     /// Returns a message if the watchdog is overdue for any of the members, because alerts for that member could be
@@ -80,14 +105,23 @@ impl AlertRule {
     }
 }
 
+/// Returns whether a payload itself changes a namespace. The one that holds an Argo CD or Flux object does not count.
+fn deploys_to(payload: &crds::Payload, namespace: &str) -> bool {
+    let is_in_namespace = |object: &ObjectRef| match object.kind.as_str() {
+        "Namespace" => object.name == namespace,
+        _ => object.namespace == namespace && !object.deploys_other_objects(),
+    };
+    payload.workload().is_some_and(|workload| workload.namespace == namespace)
+        || payload.objects().iter().any(is_in_namespace)
+}
+
 /// Returns the message and the affected members if matching alerts fail the run's gate.
 ///
 /// An alert for a member counts if it started after that member was assigned the revision. An alert for the rollout
 /// counts if it started after the run. An older alert may be the very problem that the run fixes (rule 29).
 pub(crate) fn alert_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, BTreeSet<String>)> {
-    let gates = run.started_gates(|_, analysis| {
-        analysis.is_some_and(|analysis| analysis.parts().any(|part| part.alerts.is_some()))
-    });
+    let gates = run
+        .started_gates(|analysis| analysis.is_some_and(|analysis| analysis.parts().any(|part| part.alerts.is_some())));
     gates.iter().find_map(|(stage, gate)| {
         gate.alerts.iter().find_map(|rule| stage_alert_failure(run, *stage, rule, state, inputs))
     })
@@ -106,7 +140,7 @@ fn stage_alert_failure(
         .filter(|(name, record)| record.outage != crate::Outage::Withheld && !inputs.is_withheld(run, name, record))
         .map(|(name, record)| (name.as_str(), record.assigned_at))
         .collect();
-    find_firing_alerts(rule, &assignment_times, run.started_at, state, inputs)
+    find_firing_alerts(rule, &assignment_times, run.started_at, run, state, inputs)
 }
 
 /// Like [`alert_failure`], for one rule and the alerts that started at `since` or later.
@@ -114,6 +148,7 @@ pub(super) fn find_firing_alerts(
     rule: &AlertRule,
     assignment_times: &BTreeMap<&str, Millis>,
     since: Millis,
+    run: &Run,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<(String, BTreeSet<String>)> {
@@ -125,14 +160,12 @@ pub(super) fn find_firing_alerts(
         };
         let member = alert.labels.get(&rule.cluster_label).filter(|name| started_after_assignment(name));
         let names_rollout = alert.labels.get(ROLLOUT).is_some_and(|name| *name == state.header.name);
-        match member {
-            Some(member) => {
-                descriptions.push(format!("{} on cluster {member}", alert.name()));
-                members.insert(member.clone());
-            }
-            None if names_rollout => descriptions.push(alert.name().to_owned()),
-            None => {}
+        if (member.is_none() && !names_rollout) || !rule.concerns(alert, run, state, inputs) {
+            continue;
         }
+        let location = member.map(|member| format!(" on cluster {member}")).unwrap_or_default();
+        descriptions.push(format!("{}{location}", alert.name()));
+        members.extend(member.cloned());
     }
     let noun = if descriptions.len() == 1 { "alert fired" } else { "alerts fired" };
     let text = format!("{} {noun} ({})", descriptions.len(), format::list(&descriptions));
@@ -142,22 +175,30 @@ pub(super) fn find_firing_alerts(
 impl ActiveGate<'_> {
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
-    fn lost_alerts(&self, inputs: &Inputs) -> Option<String> {
-        self.gate.alerts.first()?;
+    fn lost_alerts(&self, rule: &AlertRule, state: &RolloutState, inputs: &Inputs) -> Option<String> {
         let since = self.policy.map_or(self.run.started_at, |policy| policy.assigned_at);
         let mut losses = inputs.alerts.iter().filter(|(key, _)| key.starts_with(LOST_ALERTS_PREFIX));
-        losses.any(|(_, loss)| loss.starts_at >= since).then(|| {
+        losses.any(|(_, loss)| loss.starts_at >= since && rule.concerns(loss, self.run, state, inputs)).then(|| {
             "alerts that started during this run were dropped at the controller's size or count limit, so a failure may \
              be missed. Fix the alert route, then abort and retry the rollout"
                 .to_owned()
         })
     }
 
-    /// Returns a message if alerts were lost, or if the watchdog is overdue for any updated member.
-    pub(crate) fn alert_gap(&self, state: &RolloutState, inputs: &Inputs) -> Option<String> {
-        let overdue =
-            |rule: &AlertRule| rule.missing_watchdog(self.measurable_members(state, inputs).into_keys(), inputs);
-        self.lost_alerts(inputs).or_else(|| self.gate.alerts.iter().find_map(overdue))
+    /// Returns why the alerts keep the gate from passing, although none of them has failed it: alerts may have been
+    /// missed, or one that predates the update still fires.
+    pub(crate) fn alert_hold(&self, state: &RolloutState, inputs: &Inputs) -> Option<(Verdict, String)> {
+        self.gate.alerts.iter().find_map(|rule| {
+            let members = self.measurable_members(state, inputs);
+            let overdue = || rule.missing_watchdog(members.keys().copied(), inputs);
+            if let Some(gap) = self.lost_alerts(rule, state, inputs).or_else(overdue) {
+                return Some((Verdict::NoData, gap));
+            }
+            let from_any_time = members.into_keys().map(|name| (name, Millis::MIN)).collect();
+            let (alerts, _) = find_firing_alerts(rule, &from_any_time, Millis::MIN, self.run, state, inputs)?;
+            let text = format!("{alerts} before the update and did not resolve, which could hide a failure. Resolve the cause, or expedite the rollout");
+            Some((Verdict::Inconclusive, text))
+        })
     }
 
     /// Returns the earliest time at which a watchdog becomes overdue unless it is received again.

@@ -2,9 +2,13 @@
 
 use crds::{Check, QueryResult, Revision, Verdict};
 
-use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
+use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember, millis_to_f64};
+use crate::gate::measure::parse_request_counts;
 use crate::gate::sample::CheckPhase;
-use crate::{CheckProgress, GateId, Measurement, Metric, Millis, Query, Rule, Run, Sample, SampleKey, Samples};
+use crate::{
+    CheckProgress, GateId, Measurement, Metric, Millis, Query, RateLimits, RateTest, Rule, Run, Sample, SampleKey,
+    Samples, SeriesHistory, Template,
+};
 
 /// The measurements to take now, and the time at which the next one is due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,8 +39,12 @@ pub struct MeasurementRequest {
     pub(crate) stage: String,
     /// The 1-based step number under which the history lists the measurement.
     pub(crate) step_number: usize,
-    /// The key and gate of the background series for this metric, if the measurement also counts toward it.
-    pub(crate) background_series: Option<(SampleKey, GateId)>,
+    /// The analysis that the gate is a part of.
+    pub(crate) analysis: GateId,
+    /// The number of success rate series that could fail the run.
+    pub(crate) rate_count: u32,
+    /// The seconds after a pass during which one blip can explain failures, so that they do not count.
+    pub(crate) blip_seconds: i64,
     /// The revision being measured.
     pub revision: Revision,
 
@@ -82,6 +90,8 @@ pub(crate) struct PreflightCheck {
 pub(crate) struct PreflightMetric {
     pub name: String,
     pub requires_one_series: bool,
+    /// Whether the metric measures several workloads, of which only one has to serve requests.
+    pub has_optional_workloads: bool,
 }
 
 impl PreflightMetric {
@@ -107,9 +117,16 @@ impl PreflightMetric {
 impl PreflightCheck {
     /// Returns the worst result and the index of the first query that has it.
     fn measure(&self, results: &[QueryResult]) -> (Measurement, Option<usize>) {
+        let has_series = |name: &String| {
+            let mut own = results.iter().zip(&self.metrics).filter(|(_, metric)| metric.name == *name);
+            own.any(|(result, _)| result.values().is_ok_and(|values| !values.is_empty()))
+        };
         let find = |wanted: Verdict| {
             let found = results.iter().zip(&self.metrics).enumerate().filter_map(|(index, (result, metric))| {
                 let (verdict, detail) = metric.find_problem(result)?;
+                if verdict == Verdict::NoData && metric.has_optional_workloads && has_series(&metric.name) {
+                    return None;
+                }
                 (verdict == wanted).then(|| (index, format!("metric {detail}")))
             });
             let (indices, mut details): (Vec<usize>, Vec<String>) = found.unzip();
@@ -128,13 +145,15 @@ impl PreflightCheck {
 
 impl MeasurementRequest {
     /// Returns a request for the current step of a run, without queries.
-    pub(super) fn new(run: &Run, key: SampleKey, gate: GateId, purpose: RequestPurpose, at: Millis) -> Self {
+    pub(crate) fn new(run: &Run, key: SampleKey, gate: GateId, purpose: RequestPurpose, at: Millis) -> Self {
         Self {
             key,
             gate,
             stage: run.stage_name().to_owned(),
             step_number: run.step_number(),
-            background_series: None,
+            analysis: gate,
+            rate_count: 1,
+            blip_seconds: 0,
             revision: run.revision.clone(),
             queries: Vec::new(),
             at,
@@ -151,46 +170,94 @@ impl MeasurementRequest {
         if let RequestPurpose::Measure(metric) = &self.purpose { Some(metric) } else { None }
     }
 
-    /// Returns the samples updated with the results of all queries.
-    pub fn record_results(&self, before: &Samples, results: &[QueryResult]) -> Vec<(SampleKey, Sample)> {
+    /// Returns the sample of the series, updated with the results of all queries. `None` if a canceled check has none.
+    pub fn record_results(&self, before: &Samples, results: &[QueryResult]) -> Option<(SampleKey, Sample)> {
         if let Some(reason) = &self.unresolved {
-            return self.record_measurement(before, &Measurement::inconclusive(reason));
+            return Some(self.record_measurement(before, &Measurement::inconclusive(reason)));
         }
-        let metric = match &self.purpose {
-            RequestPurpose::Measure(metric) => metric,
-            RequestPurpose::Preflight(check) => {
-                return vec![(self.key.clone(), self.record_preflight(check, before, results))];
-            }
-            RequestPurpose::Cancel => return self.record_cancellation(before, results).into_iter().collect(),
+        let sample = match &self.purpose {
+            RequestPurpose::Measure(metric) => self.record_metric(metric, before, results),
+            RequestPurpose::Preflight(check) => self.record_preflight(check, before, results),
+            RequestPurpose::Cancel => return self.record_cancellation(before, results),
         };
-        let (Some(limits), Rule::Drop { good, total, .. }) = (ComparisonLimits::of(&metric.rule), &metric.rule) else {
-            let mut samples = self.record_measurement(before, &metric.rule.measure(results));
-            if let Some((_, sample)) = samples.first_mut().filter(|_| metric.rule.runs_once()) {
-                sample.check = self.check_progress(results);
-            }
-            return samples;
-        };
-        if !(good.is_comparable() && total.is_comparable()) {
-            return self.record_measurement(
+        Some((self.key.clone(), sample))
+    }
+
+    fn record_metric(&self, metric: &Metric, before: &Samples, results: &[QueryResult]) -> Sample {
+        if let Rule::SuccessRate { minimum, min_requests, .. } = metric.rule {
+            return self.record_rate(
+                metric,
+                RateLimits { minimum, min_requests, series: self.rate_count },
                 before,
-                &Measurement::inconclusive(&format!("good and total {COMPARISON_REQUIREMENT}")),
+                results,
             );
+        }
+        let history = self.history(before);
+        let Some(limits) = ComparisonLimits::of(&metric.rule) else {
+            let check = self.check_progress(results).filter(|_| metric.rule.runs_once());
+            return Sample { check, ..self.next_sample(before, history, metric.rule.measure(results)) };
+        };
+        if !metric.rule.templates().into_iter().all(Template::is_comparable) {
+            let measured = Measurement::inconclusive(&format!("good and total {COMPARISON_REQUIREMENT}"));
+            return self.next_sample(before, history, measured);
         }
         let previous_sample = Sample::if_in_gate(before.get(&self.key), self.gate, &self.revision);
         let mut comparison = previous_sample.and_then(|sample| sample.comparison.clone()).unwrap_or_default();
         let measured =
             comparison.add_results((&self.compared, results), limits, (self.at, metric.schedule.interval_millis()));
-        let mut samples = self.record_measurement(before, &measured);
-        if let Some((_, sample)) = samples.first_mut() {
-            sample.comparison = Some(comparison);
+        Sample { comparison: Some(comparison), ..self.next_sample(before, history, measured) }
+    }
+
+    /// A third result, if there is one, counts the requests of the last day.
+    fn record_rate(&self, metric: &Metric, limits: RateLimits, before: &Samples, results: &[QueryResult]) -> Sample {
+        let mut history = self.history(before);
+        if let Some(QueryResult::Values(lookback)) = results.get(2) {
+            history.is_serving = Some(lookback.iter().sum::<f64>() >= f64::from(limits.min_requests));
         }
-        samples
+        let window = match parse_request_counts(results) {
+            Ok(window) => window,
+            Err(measured) => return self.next_sample(before, history, measured),
+        };
+        let full_millis = metric.schedule.rate_window_seconds() * 1000;
+        let measurable_millis = self.window_seconds * 1000 - metric.schedule.initial_delay_millis();
+        let mut new_millis = (self.at - history.counted_at).min(measurable_millis).clamp(0, full_millis);
+        if !metric.rule.any_template(Template::has_window) {
+            // The overlap of the measurements is unknown, so their requests cannot be added up.
+            history.rate = RateTest::default();
+            new_millis = full_millis;
+        }
+        let measured = history.rate.measure(window, millis_to_f64(new_millis) / millis_to_f64(full_millis), limits);
+        history.counted_at = self.at;
+        if measured.verdict != Verdict::NoData {
+            history.is_serving = Some(true);
+        }
+        let mut sample = self.next_sample(before, history, measured);
+        if window.total > 0.0 && matches!(sample.verdict, Verdict::Inconclusive | Verdict::NoData) {
+            sample.undecided = sample.undecided.saturating_add(1);
+        }
+        sample
+    }
+
+    fn history(&self, before: &Samples) -> SeriesHistory {
+        let latest = Sample::if_in_analysis(before.get(&self.key), self.analysis, &self.revision);
+        latest.map_or(SeriesHistory { analysis: self.analysis, ..SeriesHistory::default() }, |latest| latest.history)
+    }
+
+    fn next_sample(&self, before: &Samples, mut history: SeriesHistory, measured: Measurement) -> Sample {
+        if measured.verdict != Verdict::Fail || self.at >= history.passed_at + self.blip_seconds * 1000 {
+            history.count(measured.verdict, self.at, self.metric().map_or(0, Metric::failure_limit));
+        }
+        if measured.verdict == Verdict::Inconclusive && history.counted_at != self.at {
+            history.errored_at = self.at;
+        }
+        let gate = (self.gate, &self.revision);
+        Sample { history, ..Sample::with_measurement(before.get(&self.key), gate, measured, (&self.queries, self.at)) }
     }
 
     /// Returns whether the results are those of a success rate that is below its minimum.
     pub fn is_failed_rate(&self, results: &[QueryResult]) -> bool {
-        let rate = self.metric().filter(|metric| matches!(metric.rule, Rule::SuccessRate { .. }));
-        rate.is_some_and(|metric| metric.rule.measure(results).verdict == Verdict::Fail)
+        let Some(Rule::SuccessRate { minimum, .. }) = self.metric().map(|metric| &metric.rule) else { return false };
+        parse_request_counts(results).is_ok_and(|window| window.exceeds(1.0 - minimum.ratio()))
     }
 
     fn check_progress(&self, results: &[QueryResult]) -> Option<Box<CheckProgress>> {
@@ -221,18 +288,8 @@ impl MeasurementRequest {
         Sample { preflight_hash: check.hash.clone(), ..sample }
     }
 
-    /// Returns the samples updated with a precomputed measurement, for when no query was sent.
-    pub fn record_measurement(&self, before: &Samples, measured: &Measurement) -> Vec<(SampleKey, Sample)> {
-        let own_series = (self.key.clone(), self.gate);
-        let sample = |(key, gate): (SampleKey, GateId)| {
-            let sample = Sample::with_measurement(
-                before.get(&key),
-                (gate, &self.revision),
-                measured.clone(),
-                (&self.queries, self.at),
-            );
-            (key, sample)
-        };
-        [Some(own_series), self.background_series.clone()].into_iter().flatten().map(sample).collect()
+    /// Returns the sample updated with a precomputed measurement, for when no query was sent.
+    pub fn record_measurement(&self, before: &Samples, measured: &Measurement) -> (SampleKey, Sample) {
+        (self.key.clone(), self.next_sample(before, self.history(before), measured.clone()))
     }
 }

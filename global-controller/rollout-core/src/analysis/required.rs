@@ -106,7 +106,7 @@ impl VerifiedMember<'_> {
                 stage: 0,
                 id: GateId { run, step: analysis.version as usize, started_at: since },
                 ends_at: (phase == VerificationPhase::Measuring).then_some(ends_at),
-                background: false,
+                is_outside_pause: false,
                 policy: Some(PolicyScope { member: self.name, assigned_at: self.assigned_at(), analysis }),
             };
             Some((*policy, active))
@@ -160,8 +160,9 @@ impl VerifiedMember<'_> {
         let counts_alerts = !is_withheld && inputs.has_received_update(self.name, self.record);
         let alerts = self.policies.iter().filter(|_| counts_alerts).filter_map(|policy| {
             let mut rules = policy.analysis.as_ref()?.gate.alerts.iter();
-            let (text, members) =
-                rules.find_map(|rule| find_firing_alerts(rule, &assigned, self.assigned_at(), state, inputs))?;
+            let (text, members) = rules.find_map(|rule| {
+                find_firing_alerts(rule, &assigned, self.assigned_at(), self.run.as_deref()?, state, inputs)
+            })?;
             Some(with_name(policy, GateEvaluation::failed(text, members, QueryEvidence::default())))
         });
         let gates =

@@ -15,10 +15,14 @@ use super::series::Series;
 use crate::gate::comparison::GroupMember;
 use crate::gate::ranges::Timing;
 use crate::model::placeholders::QueryScope;
-use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Run, Sample, SampleKey, Stage};
+use crate::{GateId, Inputs, Metric, Millis, Query, QueryRanges, RolloutState, Rule, Run, Sample, SampleKey, Stage};
 
-/// The lowest limit of `{{window}}` in a rollback window. It covers four scrapes at the usual interval of 15s.
-const MIN_WINDOW_SECONDS: u32 = 60;
+/// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
+const MIN_WINDOW_SECONDS: u32 = 120;
+/// The highest limit of `{{window}}` in a long wait. A failure counts only once it has outlasted the range.
+const MAX_WAITING_WINDOW_SECONDS: u32 = 600;
+/// How far back requests show that a silent workload used to serve. It outlasts a held run and the attempts to fix it.
+const SERVING_LOOKBACK_SECONDS: i64 = 86_400;
 /// The shortest and the longest time between polls of a check. Each poll writes a sample, so the time grows.
 const POLL_MILLIS: [Millis; 2] = [2_000, 30_000];
 
@@ -36,14 +40,17 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     for run in
         state.run_in_window().into_iter().chain(Some(run).filter(|run| run.is_progressing() && !state.header.deleting))
     {
-        gates.extend(add_gate_measurements(run, state, inputs, &mut measured, &mut due));
+        for gate in &run.measured_gates() {
+            add_series(&ActiveGate::of_stage(run, gate), state, inputs, &mut measured, &mut due);
+            gates.push(run.analysis_id());
+        }
     }
     add_policy_measurements(state, inputs, &mut measured, &mut due);
     let campaigns = || state.latest.iter().chain(&state.catch_up);
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The status shows the warnings of a preflight until the next run.
         preflight::SERIES => campaigns().all(|campaign| campaign.run.number != sample.gate.run),
-        _ => !gates.contains(&(key.background, sample.gate)) && !measured.contains_key(key),
+        _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
     let obsolete =
         inputs.samples.iter().filter(|(key, sample)| !(gates.is_empty() && measured.is_empty()) && is_old(key, sample));
@@ -53,27 +60,6 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     }
     add_cancellations(run, &measured, inputs, &mut due);
     due
-}
-
-/// Adds the series of a run to `measured`, and their requests to `due`. Returns the active gates, each with whether it
-/// is measured in the background.
-fn add_gate_measurements(
-    run: &Run,
-    state: &RolloutState,
-    inputs: &Inputs,
-    measured: &mut BTreeMap<SampleKey, GateId>,
-    due: &mut DueMeasurements,
-) -> Vec<(bool, GateId)> {
-    let (pause, gates) = (ActiveGate::of(run), run.background_gates());
-    let backgrounds: Vec<ActiveGate<'_>> = gates.iter().map(|gate| ActiveGate::in_background(run, gate)).collect();
-    // During a pause, its gate sets the schedule of its stage, and its measurements count toward both gates.
-    let is_separate = |background: &&ActiveGate<'_>| pause.is_none_or(|pause| pause.stage != background.stage);
-
-    for active in pause.iter().chain(backgrounds.iter().filter(is_separate)) {
-        let background = backgrounds.iter().find(|background| background.stage == active.stage);
-        add_series(active, background, state, inputs, measured, due);
-    }
-    pause.iter().chain(&backgrounds).map(|active| (active.background, active.id)).collect()
 }
 
 /// Adds the series of the policies' gates. An unreachable member keeps its samples, and is measured when it returns.
@@ -87,7 +73,7 @@ fn add_policy_measurements(
         let first = due.requests.len();
         for (_, active) in member.gates() {
             if inputs.is_reachable(member.name) {
-                add_series(&active, None, state, inputs, measured, due);
+                add_series(&active, state, inputs, measured, due);
             } else {
                 measured.extend(active.series(state, inputs).into_iter().map(|series| (series.key, active.id)));
             }
@@ -99,17 +85,19 @@ fn add_policy_measurements(
     }
 }
 
-/// Adds the series of one gate. Its measurements also count toward `background`.
+/// Adds the series of one gate to `measured`, and their requests to `due`.
 fn add_series(
     active: &ActiveGate<'_>,
-    background: Option<&ActiveGate<'_>>,
     state: &RolloutState,
     inputs: &Inputs,
     measured: &mut BTreeMap<SampleKey, GateId>,
     due: &mut DueMeasurements,
 ) {
     let (mut ranges, now) = (BTreeMap::new(), inputs.now);
-    for series in active.series(state, inputs) {
+    let all_series = active.series(state, inputs);
+    let rates = all_series.iter().filter(|series| matches!(series.metric.rule, Rule::SuccessRate { .. }));
+    let rate_count = u32::try_from(rates.count().max(state.started_members().len())).unwrap_or(u32::MAX);
+    for series in all_series {
         // An extending run and the rollback window can have the same series for a stage.
         if measured.insert(series.key.clone(), active.id).is_some()
             || awaits_cancellation(&series.key, Some(active.id), inputs)
@@ -121,12 +109,22 @@ fn add_series(
         if at <= now {
             let metric = series.metric;
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
-            let request = build_request(series, (active, background), (state, inputs), now);
-            let range_violation =
-                check_ranges(ranges.entry(&metric.name).or_insert_with(scan), &request, active, state);
-            due.requests.push(MeasurementRequest { range_violation, ..request });
+            let request = build_request(&series, active, state, inputs);
+            let ranges = ranges.entry(&metric.name).or_insert_with(scan);
+            let range_violation = check_ranges(ranges, &request, active, state);
+            let blip_seconds = blip_seconds(ranges, active, metric, now);
+            due.requests.push(MeasurementRequest { rate_count, blip_seconds, range_violation, ..request });
         }
     }
+}
+
+/// Returns for how long one blip stays in the range of a query, if the default `failureLimit` excuses that (rule 23).
+fn blip_seconds(ranges: &[QueryRanges], active: &ActiveGate<'_>, metric: &Metric, now: Millis) -> i64 {
+    if !active.is_waiting(now) || metric.schedule.failure_limit.is_some() || metric.rule.counts_requests() {
+        return 0;
+    }
+    let longest = ranges.iter().map(|ranges| ranges.longest_range(max_window_seconds(active, metric, now))).max();
+    longest.unwrap_or(0).min(MAX_WAITING_WINDOW_SECONDS.into())
 }
 
 /// Returns why the queries of a request, which read `ranges`, would not measure the new revision (rule 25).
@@ -157,6 +155,9 @@ fn due_at(active: &ActiveGate<'_>, series: &Series<'_>) -> Option<Millis> {
         Some(sample) if metric.rule.runs_once() => return Some(next_measurement_at(active, series, sample.at)),
         Some(sample) => next_measurement_at(active, series, sample.at),
         None if metric.rule.runs_once() => first_at,
+        None if active.is_outside_pause => {
+            next_measurement_at(active, series, series.latest.map_or(first_at, |latest| latest.at))
+        }
         None => next_measurement_at(active, series, first_at),
     };
     // The end of the pause does not shorten the warm-up time.
@@ -166,6 +167,12 @@ fn due_at(active: &ActiveGate<'_>, series: &Series<'_>) -> Option<Millis> {
 /// Returns the time of the next measurement or poll. `previous_at` is the time of the previous one, or the start of the
 /// schedule. There is always one at the end of the pause.
 fn next_measurement_at(active: &ActiveGate<'_>, series: &Series<'_>, previous_at: Millis) -> Millis {
+    if active.is_outside_pause {
+        // Members become healthy at different times. A common schedule lets them share rounds and batched queries.
+        let interval = series.metric.schedule.interval_millis();
+        let latest = previous_at + interval + interval / 2;
+        return latest - (latest - active.id.started_at).rem_euclid(interval);
+    }
     let [min_poll, max_poll] = POLL_MILLIS;
     let poll = series.sample.map_or(0, |sample| i64::from(sample.unknown) * 1000).clamp(min_poll, max_poll);
     let next =
@@ -174,23 +181,25 @@ fn next_measurement_at(active: &ActiveGate<'_>, series: &Series<'_>, previous_at
 }
 
 fn build_request(
-    series: Series<'_>,
-    (active, background): (&ActiveGate<'_>, Option<&ActiveGate<'_>>),
-    (state, inputs): (&RolloutState, &Inputs),
-    now: Millis,
+    series: &Series<'_>,
+    active: &ActiveGate<'_>,
+    state: &RolloutState,
+    inputs: &Inputs,
 ) -> MeasurementRequest {
-    let Series { metric, key, since, first_at: _, sample, run } = series;
+    let Series { metric, since, sample, run, .. } = *series;
+    let now = inputs.now;
     let seconds_since = |since: Millis| now.saturating_sub(since).max(0) / 1000;
     let window_since = |since: Millis| seconds_since(since + metric.schedule.initial_delay_millis());
     let render = |member: Option<&str>, window_seconds: i64| {
-        let queries = run.render_metric(
+        let queries = run.render_series(
             metric,
+            series.workload.as_ref(),
             QueryScope { rollout: &state.header.name, member, window_seconds, gate: Some(active.id) },
             inputs,
         );
         queries.map_err(|unresolved| unresolved.describe(member.unwrap_or_default()))
     };
-    let (member, mut compared) = (key.member.as_deref(), Vec::new());
+    let (member, mut compared) = (series.key.member.as_deref(), Vec::new());
     let started = sample.and_then(|sample| sample.check.as_ref()).filter(|check| check.phase != CheckPhase::Starting);
     let queries = if let Some(started) = started {
         let poll = Check { operation: CheckOperation::Poll, ..started.handle.clone() };
@@ -201,32 +210,45 @@ fn build_request(
         let of_member = |member: &GroupMember| render(Some(&member.name), window_since(member.since));
         compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())
     } else {
-        render(member, round_window(window_since(since)).min(max_window_seconds(active, metric)))
+        let limit = max_window_seconds(active, metric, now);
+        let window = if window_since(since) < limit { round_window(window_since(since)) } else { limit };
+        // A workload that serves requests has had the time to show it, and is spared the long query.
+        let needs_lookback = series.is_optional()
+            && (window == limit || active.is_expired(now))
+            && series.latest.is_none_or(|latest| latest.history.is_serving != Some(true));
+        let lookback = needs_lookback.then(|| render(member, SERVING_LOOKBACK_SECONDS).ok()?.pop()).flatten();
+        render(member, window).map(|queries| queries.into_iter().chain(lookback).collect())
     };
-    let counting_background = background.filter(|background| !active.background && background.measures(metric));
     MeasurementRequest {
-        background_series: counting_background.map(|background| (background.key(metric, member), background.id)),
+        analysis: active.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
         queries: queries.unwrap_or_default(),
         window_seconds: seconds_since(since),
         compared,
-        ..MeasurementRequest::new(run, key, active.id, RequestPurpose::Measure(Box::new(metric.clone())), now)
+        ..MeasurementRequest::new(
+            run,
+            series.key.clone(),
+            active.id,
+            RequestPurpose::Measure(Box::new(metric.clone())),
+            now,
+        )
     }
 }
 
-/// Returns the limit of `{{window}}`. In a rollback window, hours of good data would hide a new failure, so a query
-/// reads no more than it did in the stage's gates (rule 58).
-fn max_window_seconds(active: &ActiveGate<'_>, metric: &Metric) -> i64 {
+/// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the
+/// stage's longest pause (rule 25).
+fn max_window_seconds(active: &ActiveGate<'_>, metric: &Metric, now: Millis) -> i64 {
     let run = active.run;
-    if let Some(policy) = active.policy.filter(|_| active.ends_at.is_none()) {
-        return policy.analysis.expected_seconds().max(MIN_WINDOW_SECONDS).into();
+    if metric.rule.counts_requests() {
+        return metric.schedule.rate_window_seconds();
     }
-    if !run.is_finished() {
-        return i64::MAX;
-    }
-    let pause = run.pipeline.stage(run.stage_at(active.stage).measured_as()).map_or(0, Stage::longest_pause);
-    let schedule = metric.schedule;
-    pause.max(schedule.max_pause_seconds).max(schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
+    let stage = run.pipeline.stage(run.stage_at(active.stage).measured_as());
+    let pause = match active.policy {
+        Some(policy) => policy.analysis.expected_seconds(),
+        None => stage.map_or(run.pause_seconds(), Stage::longest_pause).max(metric.schedule.max_pause_seconds),
+    };
+    let limit = if active.is_waiting(now) { pause.min(MAX_WAITING_WINDOW_SECONDS) } else { pause };
+    limit.max(metric.schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
 }
 
 /// Rounds a window down by at most one sixteenth, so that members that became healthy at about the same time can share

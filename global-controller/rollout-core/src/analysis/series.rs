@@ -1,15 +1,16 @@
-//! The series of an active gate. A series is one metric and, for per-member metrics, one member.
+//! The series of an active gate. A series is one metric, and one member and workload if the metric selects them.
 
 use std::collections::BTreeMap;
 
-use crds::Payload;
+use crds::MeasuredWorkload;
 
 use super::{ActiveGate, control_group};
 use crate::common::format;
-use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Rule, Run, Sample, SampleKey};
+use crate::gate::conventions::shorten_query;
+use crate::{Inputs, MemberPhase, MemberRecord, Metric, Millis, RolloutState, Run, Sample, SampleKey};
 
 /// The maximum length of a query quoted in a message. `status.gate` has the full query.
-const MAX_QUERY_CHARS: usize = 300;
+const MAX_QUERY_CHARS: usize = 400;
 
 /// One series of an active gate.
 #[derive(Debug)]
@@ -17,6 +18,9 @@ pub(crate) struct Series<'a> {
     pub run: &'a Run,
     pub metric: &'a Metric,
     pub key: SampleKey,
+    pub workload: Option<MeasuredWorkload>,
+    /// Whether the metric also has series for other workloads.
+    pub has_siblings: bool,
     /// The time since which the series has been measurable: when its member, or the last of its members, became
     /// healthy.
     pub since: Millis,
@@ -24,6 +28,26 @@ pub(crate) struct Series<'a> {
     pub first_at: Millis,
     /// The sample of the series in this gate.
     pub sample: Option<&'a Sample>,
+    /// The latest sample of the series in any gate of this analysis.
+    pub latest: Option<&'a Sample>,
+}
+
+impl Series<'_> {
+    /// Returns whether the workload is one of several in the payload, and may therefore serve no requests (rule 26).
+    pub(super) fn is_optional(&self) -> bool {
+        self.has_siblings && self.metric.workloads.is_empty()
+    }
+
+    /// Formats the message for a query that finds no requests to a healthy workload.
+    pub(super) fn describe_no_requests(&self, query: &str) -> String {
+        let location = self.key.member.as_ref().map(|member| format!(" on cluster {member}")).unwrap_or_default();
+        let workload = self.workload.as_ref().map_or_else(|| format::workload(&self.run.payload), format_workload);
+        let query = format::truncate_middle(shorten_query(query), MAX_QUERY_CHARS);
+        let remedy = if self.is_optional() { ", or list the others in successRate.workloads" } else { "" };
+        format!(
+            "no requests to {workload} found{location} (query: {query}). Check that Prometheus scrapes the workload with these labels{remedy}"
+        )
+    }
 }
 
 impl<'a> ActiveGate<'a> {
@@ -33,41 +57,62 @@ impl<'a> ActiveGate<'a> {
         // Without any healthy updated member, even fleet-wide series are not measured (rule 24).
         let Some(last_healthy_at) = updated.values().copied().max() else { return Vec::new() };
         let first_healthy_at = updated.values().copied().min().unwrap_or(last_healthy_at);
-        let series = |metric: &'a Metric, member: Option<&str>, since: Millis| {
-            // While members become healthy one by one, a fleet-wide series does not wait for the last of them.
-            let healthy_at = if member.is_some() { since } else { first_healthy_at };
-            let first_at = if self.background { self.id.started_at.max(healthy_at) } else { self.id.started_at };
-            let key = self.key(metric, member);
-            let sample = Sample::if_in_gate(inputs.samples.get(&key), self.id, &self.run.revision);
-            Series { run: self.run, metric, key, since, first_at, sample }
-        };
-
-        let series_of_metric = |metric: &'a Metric| -> Vec<Series<'a>> {
-            if matches!(metric.rule, Rule::Drop { .. }) {
+        let mut all_series = Vec::new();
+        for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
+            let members: Vec<(Option<&str>, Millis)> = if metric.rule.is_comparison() {
                 control_group::has_control_group(state, inputs)
-                    .then(|| series(metric, None, self.id.started_at))
+                    .then_some((None, self.id.started_at))
                     .into_iter()
                     .collect()
             } else if metric.is_per_member() || self.policy.is_some() {
-                updated.iter().map(|(name, since)| series(metric, Some(name), *since)).collect()
+                updated.iter().map(|(name, since)| (Some(*name), *since)).collect()
             } else {
-                vec![series(metric, None, last_healthy_at)]
+                vec![(None, last_healthy_at)]
+            };
+            let workloads = self.run.workloads_of(metric);
+            let has_siblings = workloads.len() > 1;
+            for (member, since) in members {
+                // While members become healthy one by one, a fleet-wide series does not wait for the last of them.
+                let healthy_at = if member.is_some() { since } else { first_healthy_at };
+                let first_at =
+                    if self.is_outside_pause { self.id.started_at.max(healthy_at) } else { self.id.started_at };
+                for workload in workloads.iter().cloned() {
+                    let key = self.key(metric, workload.as_ref().filter(|_| has_siblings), member);
+                    let stored = inputs.samples.get(&key);
+                    let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
+                    let latest = sample.or(Sample::if_in_analysis(stored, self.analysis_id(), &self.run.revision));
+                    all_series.push(Series {
+                        run: self.run,
+                        metric,
+                        key,
+                        workload,
+                        has_siblings,
+                        since,
+                        first_at,
+                        sample,
+                        latest,
+                    });
+                }
             }
-        };
-        self.gate.metrics.iter().filter(|metric| self.measures(metric)).flat_map(series_of_metric).collect()
+        }
+        all_series
     }
 
-    /// Returns the key of a series. Stages are measured concurrently in the background, so the key of a series without a
-    /// member names the stage.
-    pub(super) fn key(&self, metric: &Metric, member: Option<&str>) -> SampleKey {
+    /// Returns the key of a series. Stages are measured concurrently, so a series without a member names its stage.
+    fn key(&self, metric: &Metric, workload: Option<&MeasuredWorkload>, member: Option<&str>) -> SampleKey {
         let stage = &self.run.stage_at(self.stage).name;
-        let is_ambiguous = self.background && member.is_none() && !stage.is_empty();
-        let metric = if is_ambiguous { format!("{stage}.{}", metric.name) } else { metric.name.clone() };
-        SampleKey { metric, member: member.map(str::to_owned), background: self.background }
+        let mut key = SampleKey::new(&metric.name, member);
+        if member.is_none() && !stage.is_empty() {
+            key.metric = format!("{stage}.{}", metric.name);
+        }
+        if let Some(MeasuredWorkload { kind, namespace, name }) = workload {
+            key.metric.extend([":", kind, ":", namespace, ":", name]);
+        }
+        key
     }
 
-    /// Returns the stage's updated members that are healthy, reachable and scaled above zero (rule 19). After the run, a
-    /// member cannot fail by its health, so the rollback window also measures members that are no longer healthy.
+    /// Returns the stage's updated members that are healthy or only disrupted, reachable and scaled above zero (rule 19).
+    /// The rollback window also measures members that are no longer healthy.
     ///
     /// Each is paired with the start of its measurement window: when it became healthy or when the last fleet-wide
     /// degradation ended, whichever is later.
@@ -85,6 +130,7 @@ impl<'a> ActiveGate<'a> {
                     since.min(end)
                 }
                 (MemberPhase::Healthy { since }, _) | (MemberPhase::Unhealthy { since }, Some(_)) => since,
+                (MemberPhase::Unhealthy { .. }, None) => record.stability.healthy_since?,
                 _ => return None,
             };
             let is_measurable = inputs.stage_of(self.run, name, Some(record)) == self.stage
@@ -96,11 +142,7 @@ impl<'a> ActiveGate<'a> {
     }
 }
 
-/// Formats the message for a query that finds no requests to a healthy workload, on one member or across all of them.
-pub(super) fn format_no_requests(payload: &Payload, member: Option<&str>, query: &str) -> String {
-    let location = member.map(|member| format!(" on cluster {member}")).unwrap_or_default();
-    let (workload, query) = (format::workload(payload), format::truncate_middle(query, MAX_QUERY_CHARS));
-    format!(
-        "no requests to {workload} found{location} (query: {query}). Check that Prometheus scrapes the workload with these labels"
-    )
+/// Formats a workload as "Deployment shop/checkout".
+pub(crate) fn format_workload(MeasuredWorkload { kind, namespace, name }: &MeasuredWorkload) -> String {
+    format!("{kind} {namespace}/{name}")
 }

@@ -4,15 +4,18 @@ use std::collections::BTreeSet;
 
 use crds::{OnNoData, Verdict};
 
-use super::ActiveGate;
 use super::received_alerts::alert_failure;
-use super::series::{Series, format_no_requests};
+use super::series::{Series, format_workload};
+use super::{ActiveGate, UNDECIDED_GRACE_MILLIS};
 use crate::gate::comparison::{ComparisonLimits, ControlHealth};
 use crate::gate::sample::CheckPhase;
-use crate::{Comparison, Inputs, Millis, QueryEvidence, RolloutState, Run, Sample};
+use crate::progress::crashes::find_recent_crash;
+use crate::{Clock, Comparison, Inputs, Millis, QueryEvidence, RolloutState, Run, RunPhase, Sample};
 
 /// The number of intervals after which a sample is too old to pass a gate.
 const STALE_INTERVALS: i64 = 3;
+/// Outside of a pause, the number of failed measurements after which a success rate stops waiting for its control group.
+const MAX_DOUBTED_FAILURES: u32 = 10;
 /// The message for a gate that has no members to evaluate.
 const NO_MEMBERS_MESSAGE: &str = "no updated cluster is healthy, reachable and scaled above zero";
 
@@ -39,7 +42,7 @@ pub(crate) struct GateEvaluation {
 }
 
 impl GateEvaluation {
-    /// Evaluates the run's gate. Returns `None` if no pause or soak is being measured and no alert or background series
+    /// Evaluates the run's gate. Returns `None` if no pause or soak is being measured and no alert or series
     /// has failed.
     pub fn of(state: &RolloutState, inputs: &Inputs) -> Option<Self> {
         let run = state.run().filter(|run| run.is_progressing())?;
@@ -51,15 +54,46 @@ impl GateEvaluation {
         if evaluation.as_ref().is_some_and(|evaluation| evaluation.is_fleet_wide || evaluation.failure().is_some()) {
             return evaluation;
         }
-        Self::background_failure(run, state, inputs).or(evaluation)
+        Self::failure_outside_pause(run, state, inputs)
+            .or_else(|| Some(evaluation?.with_earlier_stages(run, state, inputs)))
     }
 
-    /// Returns the failed evaluation if a background series has exceeded its failure limit.
-    pub(super) fn background_failure(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
-        run.background_gates().iter().find_map(|gate| {
-            let active = ActiveGate::in_background(run, gate);
+    /// Withholds a pass while a series of an earlier stage may be about to fail.
+    fn with_earlier_stages(self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
+        let Some(current) = ActiveGate::of(run).filter(|_| self.passes()) else { return self };
+        for gate in run.measured_gates().iter().filter(|(stage, _)| *stage != current.stage) {
+            for series in ActiveGate::of_stage(run, gate).series(state, inputs) {
+                if series.is_undecided() && !series.metric.rule.is_comparison() {
+                    let verdict = (!series.is_within_grace(&current)).then_some(Verdict::Inconclusive);
+                    return Self { verdict, text: series.describe(), evidence: series.query_evidence(), ..self };
+                }
+            }
+        }
+        self
+    }
+
+    /// Returns the failed evaluation if a series of a stage that is in no pause has exceeded its failure limit.
+    pub(super) fn failure_outside_pause(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<Self> {
+        // Every decision asks, and listing the series is far more work than this.
+        let id = run.analysis_id();
+        inputs.samples.values().find(|sample| sample.history.has_failed && sample.history.analysis == id)?;
+        let gates = run.measured_gates();
+        let stages = gates.iter().map(|gate| ActiveGate::of_stage(run, gate));
+        stages.filter(|active| active.is_outside_pause).find_map(|active| {
             let all_series = active.series(state, inputs);
-            let mut failed = all_series.iter().filter(|series| series.exceeds_failure_limit()).peekable();
+            let controls = ControlGroup::list(&all_series);
+            if controls.iter().any(ControlGroup::is_degraded) {
+                return None;
+            }
+            let has_failed = |series: &&Series<'_>| {
+                // The control group is in the current stage. For an earlier one, it shows only a fleet-wide degradation.
+                let is_comparable = active.stage == run.stage_index || !series.metric.rule.is_comparison();
+                let is_overdue = series.failure_count() > MAX_DOUBTED_FAILURES;
+                is_comparable
+                    && series.exceeds_failure_limit()
+                    && controls.iter().all(|control| control.attribution_doubt(series, is_overdue).is_none())
+            };
+            let mut failed = all_series.iter().filter(has_failed).peekable();
             let first = failed.peek()?;
             let (text, evidence) = (first.describe_failure(), first.query_evidence());
             Some(Self::failed(text, failed.filter_map(|series| series.key.member.clone()).collect(), evidence))
@@ -68,19 +102,15 @@ impl GateEvaluation {
 
     pub(super) fn evaluate_active(active: ActiveGate<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
-        let all_series = active.series(state, inputs);
+        let all_series = active.judged_series(state, inputs);
         let is_expired = active.is_expired(now);
         let SeriesVerdict { verdict, text, is_fleet_wide, evidence } = if active.gate.metrics.is_empty() {
             evaluate_alerts_only(&active, state, inputs, is_expired)
         } else {
             evaluate_series(&active, &all_series, (is_expired, now))
         };
-        // The absence of alerts proves nothing if alerts were lost or the watchdog is missing, so this overrides a pass.
-        let alert_gap = active.alert_gap(state, inputs);
-        let (verdict, text) = match alert_gap.filter(|_| verdict == Some(Verdict::Pass)) {
-            Some(alert_gap) => (Some(Verdict::NoData), alert_gap),
-            None => (verdict, text),
-        };
+        let alert_hold = (verdict == Some(Verdict::Pass)).then(|| active.alert_hold(state, inputs)).flatten();
+        let (verdict, text) = alert_hold.map_or((verdict, text), |(verdict, text)| (Some(verdict), text));
         let failed_members = failed_members(&active, &all_series, is_expired);
         Self {
             verdict,
@@ -111,14 +141,17 @@ impl GateEvaluation {
 
     /// Returns whether a fleet-wide degradation has ended, so that the pause can produce evidence again.
     pub fn has_recovered(state: &RolloutState, inputs: &Inputs) -> bool {
-        let Some(active) = state.run().and_then(ActiveGate::of) else { return false };
-        // Avoid listing the gate's other series, which are irrelevant here and can number in the thousands.
-        if !active.has_comparison() {
+        // Avoid building gates and listing series, which can number in the thousands.
+        let compares = |run: &&Run| run.pipeline.analyses().any(|(_, analysis)| analysis.max_drop.is_some());
+        let Some(run) = state.run().filter(compares) else { return false };
+        if !inputs.samples.values().flat_map(|sample| &sample.comparison).any(Comparison::is_degraded) {
             return false;
         }
-        let all_series = active.series(state, inputs);
-        let has_recovered = |control: ControlGroup<'_>| Some(control.comparison()?.has_recovered(control.limits));
-        ControlGroup::of(&all_series).and_then(has_recovered).unwrap_or_default()
+        run.measured_gates().iter().any(|gate| {
+            let all_series = ActiveGate::of_stage(run, gate).series(state, inputs);
+            let controls = ControlGroup::list(&all_series);
+            controls.iter().any(|control| control.comparison().is_some_and(|one| one.has_recovered(control.limits)))
+        })
     }
 
     /// Returns whether the step may advance.
@@ -135,6 +168,35 @@ impl GateEvaluation {
     pub fn failure(&self) -> Option<&str> {
         (self.verdict == Some(Verdict::Fail)).then_some(self.text.as_str())
     }
+}
+
+/// Describes a recent crash or failed measurement that keeps the current step from ending, if it otherwise could.
+pub(crate) fn find_step_delay(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    let can_end = match run.phase {
+        _ if run.restoring || run.skips_pauses_in(run.stage_index) => false,
+        RunPhase::Pausing(Clock::Running { ends_at }) | RunPhase::Soaking(Clock::Running { ends_at }) => {
+            ends_at <= inputs.now
+        }
+        RunPhase::Updating => run.pause_seconds() == 0,
+        RunPhase::AwaitingApproval => true,
+        _ => false,
+    };
+    if !can_end {
+        return None;
+    }
+    find_recent_crash(run, state, inputs).or_else(|| find_failed_measurement(run, state, inputs))
+}
+
+/// Describes a failed last measurement in a step without a pause. In a pause, the gate reports it.
+fn find_failed_measurement(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    if ActiveGate::of(run).is_some() || inputs.samples.values().all(|sample| sample.verdict != Verdict::Fail) {
+        return None;
+    }
+    run.measured_gates().iter().find_map(|gate| {
+        let all_series = ActiveGate::of_stage(run, gate).series(state, inputs);
+        let mut tolerated = all_series.iter().filter(|series| !series.exceeds_failure_limit());
+        tolerated.find(|series| series.verdict() == Some(Verdict::Fail)).map(Series::describe)
+    })
 }
 
 /// The combined result of all series of a gate.
@@ -164,15 +226,15 @@ fn evaluate_series(
     all_series: &[Series<'_>],
     (is_expired, now): (bool, Millis),
 ) -> SeriesVerdict {
-    let control = ControlGroup::of(all_series);
-    if let Some(series) = control.as_ref().filter(|control| control.is_degraded()).map(|control| control.series) {
+    let controls = ControlGroup::list(all_series);
+    if let Some(series) = controls.iter().find(|control| control.is_degraded()).map(|control| control.series) {
         return SeriesVerdict {
             is_fleet_wide: true,
             ..SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe())
         };
     }
     let attribution_doubt =
-        |series: &Series<'_>| control.as_ref().and_then(|control| control.attribution_doubt(series, is_expired));
+        |series: &Series<'_>| controls.iter().find_map(|control| control.attribution_doubt(series, is_expired));
     let failed_series = || all_series.iter().filter(|series| series.exceeds_failure_limit());
     if let Some(series) = failed_series().find(|series| attribution_doubt(series).is_none()) {
         return SeriesVerdict::of(series, Some(Verdict::Fail), series.describe_failure());
@@ -204,29 +266,47 @@ fn evaluate_without_failures(
     if let Some(series) = all_series.iter().find(|series| series.needs_retry()) {
         return SeriesVerdict::of(series, Some(Verdict::Inconclusive), series.describe());
     }
-    for verdict in [Verdict::Fail, Verdict::Inconclusive, Verdict::NoData] {
-        if let Some(series) = all_series.iter().find(|series| series.verdict() == Some(verdict)) {
-            // A failed measurement within the failure limit does not fail the gate.
-            let gate_verdict = if verdict == Verdict::Fail { Verdict::Inconclusive } else { verdict };
-            return SeriesVerdict::of(
-                series,
-                (is_expired && series.is_final(active)).then_some(gate_verdict),
-                series.describe(),
-            );
-        }
+    let unpassed = all_series.iter().filter(|series| series.verdict().is_some_and(|verdict| verdict != Verdict::Pass));
+    if let Some(series) =
+        unpassed.min_by_key(|series| (series.is_undecided(), series.verdict() == Some(Verdict::NoData)))
+    {
+        let is_final = series.is_final(active) && !series.is_within_grace(active);
+        // A failed measurement within the failure limit does not fail the gate.
+        let verdict = if series.verdict() == Some(Verdict::NoData) { Verdict::NoData } else { Verdict::Inconclusive };
+        return SeriesVerdict::of(series, (is_expired && is_final).then_some(verdict), series.describe());
     }
     let seconds = active.policy.map_or(active.run.pause_seconds(), |policy| policy.analysis.min_duration_seconds);
     let required = |series: &Series<'_>| series.metric.required_measurements(seconds);
-    let incomplete_series = all_series.iter().find(|series| {
-        !series.is_final(active) || series.is_stale(now) || series.conclusive_count() < required(series)
-    });
+    let incomplete_series = all_series
+        .iter()
+        .find(|series| !series.is_final(active) || series.is_stale(now) || series.count_with_data() < required(series));
     match incomplete_series {
         Some(series) => SeriesVerdict::of(series, None, series.describe_progress(required(series))),
         None => SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), describe_pass(active, all_series)),
     }
 }
 
-impl ActiveGate<'_> {
+impl<'a> ActiveGate<'a> {
+    /// Returns the series without those of workloads that serve no requests, unless a member has no other (rule 26).
+    pub(super) fn judged_series(&self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
+        let mut all_series = self.series(state, inputs);
+        let mut ignored = BTreeSet::new();
+        for siblings in
+            all_series.chunk_by(|one, next| one.metric.name == next.metric.name && one.key.member == next.key.member)
+        {
+            if !siblings.iter().all(Series::is_idle) {
+                ignored.extend(siblings.iter().filter(|series| series.is_idle()).map(|series| series.key.clone()));
+            }
+        }
+        for comparison in all_series.iter().filter(|series| series.metric.rule.is_comparison()) {
+            if all_series.iter().filter(|rate| comparison.compares(rate)).all(Series::is_idle) {
+                ignored.insert(comparison.key.clone());
+            }
+        }
+        all_series.retain(|series| !ignored.contains(&series.key));
+        all_series
+    }
+
     /// Returns whether the gate has a comparison metric, even if there is no control group.
     pub(crate) fn has_comparison(&self) -> bool {
         self.gate.metrics.iter().any(|metric| ComparisonLimits::of(&metric.rule).is_some())
@@ -259,9 +339,10 @@ impl AttributionDoubt {
 }
 
 impl<'a> ControlGroup<'a> {
-    /// Finds the comparison among these series, if there is one.
-    fn of(all_series: &'a [Series<'_>]) -> Option<Self> {
-        all_series.iter().find_map(|series| Some(Self { series, limits: ComparisonLimits::of(&series.metric.rule)? }))
+    /// Returns the comparisons among these series, one for each workload.
+    fn list(all_series: &'a [Series<'_>]) -> Vec<Self> {
+        let of = |series: &'a Series<'a>| Some(Self { series, limits: ComparisonLimits::of(&series.metric.rule)? });
+        all_series.iter().filter_map(of).collect()
     }
 
     fn comparison(&self) -> Option<&'a Comparison> {
@@ -275,11 +356,11 @@ impl<'a> ControlGroup<'a> {
     /// Returns the reason a failed series cannot, or cannot yet, be attributed to the revision. Returns `None` if it
     /// can. Only the compared success rate can be checked against the control group.
     fn attribution_doubt(&self, failed: &Series<'_>, is_expired: bool) -> Option<AttributionDoubt> {
-        if !self.series.metric.compares(failed.metric) {
+        if !self.series.compares(failed) {
             return None;
         }
         // Ignore an older sample, because the control group may have degraded since.
-        let is_new = |sample: &&Sample| failed.sample.is_none_or(|failed| sample.at >= failed.at);
+        let is_new = |sample: &&Sample| failed.latest.is_none_or(|failed| sample.at >= failed.at);
         let Some(sample) = self.series.sample.filter(is_new) else { return Some(AttributionDoubt::TooLittleData) };
         let Some(comparison) = &sample.comparison else { return Some(AttributionDoubt::TooLittleData) };
         if sample.verdict == Verdict::Inconclusive {
@@ -317,19 +398,29 @@ fn failed_members(active: &ActiveGate<'_>, all_series: &[Series<'_>], is_expired
 /// Formats the message for a gate in which all series passed, quoting the first series.
 fn describe_pass(active: &ActiveGate<'_>, all_series: &[Series<'_>]) -> String {
     let first = all_series.first().map(Series::describe).unwrap_or_default();
-    let lacks_control_group = active.has_comparison() && ControlGroup::of(all_series).is_none();
+    let lacks_control_group = active.has_comparison() && ControlGroup::list(all_series).is_empty();
     let no_comparison_suffix =
         if lacks_control_group { "; no control group comparison because all clusters are updated" } else { "" };
+    let suffix = format!("{no_comparison_suffix}{}", describe_idle_workloads(active, all_series));
     match all_series.len() {
-        1 => format!("{first}{no_comparison_suffix}"),
-        count => format!("{first}; {} more series passed{no_comparison_suffix}", count - 1),
+        1 => format!("{first}{suffix}"),
+        count => format!("{first}; {} more series passed{suffix}", count - 1),
     }
+}
+
+/// Names the workloads that were judged on no member, as a suffix for a message.
+fn describe_idle_workloads(active: &ActiveGate<'_>, all_series: &[Series<'_>]) -> String {
+    let Some(rate) = all_series.iter().find(|series| series.is_optional()) else { return String::new() };
+    let mut idle = active.run.workloads_of(rate.metric);
+    idle.retain(|workload| all_series.iter().all(|series| series.workload != *workload));
+    let names: Vec<String> = idle.iter().flatten().map(format_workload).collect();
+    if names.is_empty() { String::new() } else { format!("; too few requests to judge {}", names.join(", ")) }
 }
 
 impl Series<'_> {
     /// Returns whether the series has exceeded its failure limit.
     pub(crate) fn exceeds_failure_limit(&self) -> bool {
-        self.failure_count() > self.metric.schedule.failure_limit
+        self.latest.is_some_and(|sample| sample.history.has_failed)
     }
 
     /// Returns whether the series ended without data and that counts as a failure. A control group without traffic is
@@ -337,11 +428,43 @@ impl Series<'_> {
     fn fails_without_data(&self, active: &ActiveGate<'_>, is_expired: bool) -> bool {
         let has_comparison = ComparisonLimits::of(&self.metric.rule).is_some();
         let fails_on_no_data = self.metric.schedule.on_no_data == OnNoData::Rollback && !has_comparison;
+        // A source that was down has a gap in its data, which says nothing about the revision.
+        let gap_millis = self.metric.schedule.rate_window_seconds() * 1000;
+        if self.sample.is_some_and(|sample| sample.at < sample.history.errored_at + gap_millis) {
+            return false;
+        }
         fails_on_no_data && is_expired && self.is_final(active) && self.verdict() == Some(Verdict::NoData)
     }
 
     pub(super) fn verdict(&self) -> Option<Verdict> {
         self.sample.filter(|_| !self.is_running()).map(|sample| sample.verdict)
+    }
+
+    fn compares(&self, rate: &Series<'_>) -> bool {
+        self.metric.compares(rate.metric) && self.workload == rate.workload
+    }
+
+    /// Returns whether the workload has too few requests to wait for, and neither fails them nor has fallen silent.
+    fn is_idle(&self) -> bool {
+        let Some(Sample { verdict: Verdict::NoData, history, at, .. }) = self.sample else { return false };
+        let has_some_requests = history.counted_at == *at && history.rate.has_traffic();
+        self.is_optional() && !history.rate.is_over_budget() && (has_some_requests || history.is_serving == Some(false))
+    }
+
+    /// Returns whether the series has data, and needs only more measurements to pass or to fail.
+    fn is_undecided(&self) -> bool {
+        self.sample.is_some_and(|sample| match sample.verdict {
+            Verdict::Fail => true,
+            Verdict::Inconclusive => sample.history.counted_at == sample.at,
+            Verdict::Pass | Verdict::NoData => false,
+        })
+    }
+
+    /// Returns whether the series is undecided, but not for long enough to need attention.
+    fn is_within_grace(&self, active: &ActiveGate<'_>) -> bool {
+        let Some(sample) = self.sample.filter(|_| self.is_undecided()) else { return false };
+        let since = sample.history.passed_at.max(active.ends_at.unwrap_or_default());
+        sample.at < since + UNDECIDED_GRACE_MILLIS
     }
 
     fn is_running(&self) -> bool {
@@ -350,15 +473,15 @@ impl Series<'_> {
 
     /// Returns whether a check has ended without a pass or a failure. It does not run again in this gate.
     pub(crate) fn needs_retry(&self) -> bool {
-        self.sample.and_then(Sample::check_phase) == Some(CheckPhase::Finished) && self.conclusive_count() == 0
+        self.sample.and_then(Sample::check_phase) == Some(CheckPhase::Finished) && self.count_with_data() == 0
     }
 
     fn failure_count(&self) -> u32 {
-        self.sample.map_or(0, |sample| sample.failed)
+        self.latest.map_or(0, |sample| sample.history.failures)
     }
 
-    fn conclusive_count(&self) -> u32 {
-        self.sample.map_or(0, Sample::conclusive_count)
+    fn count_with_data(&self) -> u32 {
+        self.sample.map_or(0, Sample::count_with_data)
     }
 
     /// Returns whether the latest measurement was taken at or after the end of the pause, or is that of a check that
@@ -377,14 +500,16 @@ impl Series<'_> {
 
     /// Returns the queries and evaluation time of the latest measurement.
     pub(crate) fn query_evidence(&self) -> QueryEvidence {
-        self.sample.map(Sample::query_evidence).unwrap_or_default()
+        self.latest.map(Sample::query_evidence).unwrap_or_default()
     }
 
     /// Formats where the series is measured, such as " on cluster staging". Empty for a fleet-wide series in a pause.
     fn format_location(&self) -> String {
         let cluster = self.key.member.as_ref().map(|cluster| format!(" on cluster {cluster}")).unwrap_or_default();
-        let period = if self.run.is_finished() { "the rollback window" } else { "background analysis" };
-        if self.key.background { format!("{cluster} during {period}") } else { cluster }
+        let workload = self.workload.as_ref().filter(|_| self.has_siblings);
+        let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
+        let period = if self.run.is_finished() { " during the rollback window" } else { "" };
+        format!("{workload}{cluster}{period}")
     }
 
     /// Formats the latest measurement: "metric latency passed on cluster staging (0.1, expected value < 0.25)".
@@ -392,10 +517,7 @@ impl Series<'_> {
         let (name, location) = (&self.metric.name, self.format_location());
         let Some(sample) = self.sample else { return format!("metric {name} has not been measured{location} yet") };
         if let Some(query) = sample.queries.last().filter(|_| sample.total_is_empty) {
-            return format!(
-                "metric {name} has no data: {}",
-                format_no_requests(&self.run.payload, self.key.member.as_deref(), query)
-            );
+            return format!("metric {name} has no data: {}", self.describe_no_requests(query));
         }
         let outcome = match sample.verdict {
             _ if self.is_running() => "is running",
@@ -410,8 +532,8 @@ impl Series<'_> {
     /// Formats a series that exceeded its failure limit: "metric success-rate failed on cluster staging (96.96%,
     /// minimum 99.5%, 998 requests)".
     pub(crate) fn describe_failure(&self) -> String {
-        let Some(sample) = self.sample else { return self.describe() };
-        let limit = self.metric.schedule.failure_limit;
+        let Some(sample) = self.latest else { return self.describe() };
+        let limit = self.metric.failure_limit();
         let prefix = if sample.verdict == Verdict::Fail { "" } else { "latest measurement: " };
         let counts = if limit > 0 {
             format!("; {} failed measurements, {limit} allowed", self.failure_count())
@@ -425,6 +547,6 @@ impl Series<'_> {
         if self.metric.rule.runs_once() {
             return self.describe();
         }
-        format!("{}; {} of {required} measurements taken", self.describe(), self.conclusive_count().min(required))
+        format!("{}; {} of {required} measurements taken", self.describe(), self.count_with_data().min(required))
     }
 }

@@ -32,7 +32,7 @@ fn range_warning(run: &Run, gate: &Gate) -> Option<String> {
 
 /// Returns the warnings about the run's gate, given the `samples` of its preflights.
 pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Vec<String> {
-    let gate = run.gating.gate.as_ref().filter(|gate| run.measures_from(0, gate));
+    let gate = run.gating.gate.as_ref().filter(|_| run.measures_from(0));
     let mut warnings: Vec<String> =
         gate.iter().flat_map(|gate| &gate.alerts).flat_map(|rule| rule.warnings(inputs)).collect();
     warnings.dedup();
@@ -45,9 +45,19 @@ pub(crate) fn gate_warnings(run: &Run, samples: &Samples, inputs: &Inputs) -> Ve
     }
     warnings.extend(empty.values().map(|(members, sample)| {
         format!(
-            "The preflight found no series {}. Unless the revision adds them, the gate has no data, or passes on a fallback such as \"or vector(0)\". Check the metric name and the labels.",
+            "The preflight found no series {}. Unless the revision adds them, the gate has no data. Check the metric name and the labels.",
             describe_preflight(members, sample)
         )
     }));
     warnings.iter().take(MAX_WARNINGS).map(|text| format::truncate_middle(text, format::MAX_MESSAGE_CHARS)).collect()
+}
+
+/// Returns a warning if the first member to be updated reports a workload without a readiness probe.
+pub(crate) fn readiness_probe_warning(members: &[String], inputs: &Inputs) -> Option<String> {
+    let member = members.first()?;
+    inputs.report(member)?.1.workload.as_ref()?.lacks_readiness_probe.then(|| {
+        format!(
+            "A workload on cluster {member} has no readiness probe, so its pods count as healthy as soon as they start"
+        )
+    })
 }

@@ -5,18 +5,22 @@ use crds::{RollbackMode, Verdict};
 use super::ActiveGate;
 use super::received_alerts::alert_failure;
 use super::verdict::GateEvaluation;
+use crate::progress::crashes::find_crash_loop;
 use crate::{Inputs, QueryEvidence, RolloutState};
 
-/// Returns the failed evaluation if the rollback window is open and an alert or a series has failed in it.
+/// Returns the failed evaluation if the rollback window is open and a container, an alert or a series has failed in it.
 pub(crate) fn window_failure(state: &RolloutState, inputs: &Inputs) -> Option<GateEvaluation> {
     let run = state.run_in_window()?;
+    if let Some((member, text)) = find_crash_loop(run, state, inputs) {
+        return Some(GateEvaluation::failed(text, [member].into(), QueryEvidence::default()));
+    }
     match alert_failure(run, state, inputs) {
         Some((text, members)) => Some(GateEvaluation::failed(
             format!("{text} during the rollback window"),
             members,
             QueryEvidence::default(),
         )),
-        None => GateEvaluation::background_failure(run, state, inputs),
+        None => GateEvaluation::failure_outside_pause(run, state, inputs),
     }
 }
 
@@ -40,16 +44,16 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
     }
     let without_queries = |verdict, text: &str| (Some(verdict), text.to_owned(), QueryEvidence::default());
     let severity = |verdict: Option<Verdict>| verdict.map_or(1, |verdict| if verdict == Verdict::Pass { 0 } else { 2 });
-    let gates = run.background_gates();
+    let gates = run.measured_gates();
     let results = gates.iter().filter_map(|gate| {
-        let active = ActiveGate::in_background(run, gate);
-        if let Some(gap) = active.alert_gap(state, inputs) {
-            return Some(without_queries(Verdict::NoData, &gap));
+        let active = ActiveGate::of_stage(run, gate);
+        if let Some((verdict, text)) = active.alert_hold(state, inputs) {
+            return Some(without_queries(verdict, &text));
         }
         if !active.gate.alerts.is_empty() && !active.gate.metrics.iter().any(|metric| active.measures(metric)) {
             return Some(without_queries(Verdict::Pass, "no matching alert is firing"));
         }
-        let worst = active.series(state, inputs).into_iter().max_by_key(|series| severity(series.verdict()))?;
+        let worst = active.judged_series(state, inputs).into_iter().max_by_key(|series| severity(series.verdict()))?;
         // A failed measurement within the failure limit does not fail the gate.
         let verdict =
             worst.verdict().map(|verdict| if verdict == Verdict::Fail { Verdict::Inconclusive } else { verdict });

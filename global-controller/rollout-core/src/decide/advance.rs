@@ -10,11 +10,11 @@ use crds::GateMode;
 
 use super::draft::Draft;
 use super::{actions, stages, timer, verify};
+use crate::analysis::find_step_delay;
 use crate::analysis::{GateEvaluation, missing_source_in_run};
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
 use crate::model::decision::EventKind;
-
 use crate::progress::tally::{MemberCategory, Tally};
 use crate::{Clock, LastSuccess, MemberSelection, Rollout, Run, RunPhase};
 
@@ -76,6 +76,9 @@ fn try_end_phase(draft: &mut Draft<'_>) -> bool {
     }
     // A pause starts while the analysis of a policy is running, but nothing ends.
     if (is_empty || run.phase != RunPhase::Updating || run.pause_seconds() == 0) && verify::holds(draft, &run) {
+        return false;
+    }
+    if find_step_delay(&run, &draft.state, draft.inputs).is_some() {
         return false;
     }
     let settings = &draft.inputs.gates;

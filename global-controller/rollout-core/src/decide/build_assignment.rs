@@ -182,7 +182,10 @@ fn build_spec(
             let health_check_exprs = run.payload.health_check_exprs.clone();
             let skip_hooks = assigned.fields.is_none()
                 && (run.is_restoring() || accepted_hash(draft, member).as_ref() == Some(&assigned.hash));
-            (None, Some(AssignedManifests { skip_hooks, health_check_exprs, ..assigned }))
+            let metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics);
+            let listed = metrics.map(|metric| &metric.workloads).find(|workloads| !workloads.is_empty());
+            let workloads = listed.cloned().unwrap_or_default();
+            (None, Some(AssignedManifests { skip_hooks, health_check_exprs, workloads, ..assigned }))
         }
     };
     let hub_fields = run.payload.fields().filter(|fields| !fields.location.is_member());

@@ -50,6 +50,9 @@ fn handle_member_failures(draft: &mut Draft<'_>, kind: CampaignKind) {
             }
             Some(ReportOutcome::Reverted) => format!("{timed_out} and was reverted by its agent"),
             Some(ReportOutcome::HookFailed) => "has a failed hook".to_owned(),
+            _ if draft.state.members.get(&name).is_some_and(|record| record.stability.is_crash_looping) => {
+                "was crashing repeatedly".to_owned()
+            }
             _ => timed_out,
         };
         fail_member(draft, kind, &run, &problem, &failure_text);

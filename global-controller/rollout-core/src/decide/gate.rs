@@ -43,13 +43,13 @@ fn restart_after_degradation(draft: &mut Draft<'_>) {
     restart_gate(draft, "ControlGroupRecovered", "Pause restarted: the control group recovered");
 }
 
-/// Restarts the current pause or soak in full, and the background analysis, discarding all measurements.
+/// Restarts the current pause or soak in full, discarding all measurements of the run.
 pub(super) fn restart_gate(draft: &mut Draft<'_>, reason: &'static str, message: &str) {
     let stage = draft.state.run().map_or(0, |run| run.stage_index);
     let healthy_count = draft.tally(CampaignKind::Latest).map_or(0, |tally| tally.stage(stage).healthy);
     let now = draft.inputs.now;
     let Some(run) = draft.active_run_mut() else { return };
-    run.gating.background_since = now;
+    run.gating.measured_since = now;
     let (is_last_step, pause_seconds) = (run.is_past_steps(), run.pause_seconds());
     let is_gate_active = matches!(run.phase, RunPhase::Pausing(_) | RunPhase::AwaitingApproval | RunPhase::Soaking(_));
     if is_gate_active && pause_seconds > 0 {

@@ -36,7 +36,7 @@ pub(super) fn sync_window(draft: &mut Draft<'_>, rollout: &Rollout) {
     if let Some(open) = &mut run.gating.window_ends_at {
         *open = ends_at;
     } else if ends_at > now {
-        (run.gating.window_ends_at, run.gating.background_since) = (Some(ends_at), now);
+        (run.gating.window_ends_at, run.gating.measured_since) = (Some(ends_at), now);
         let message =
             format!("Rollback window of revision {} is open until {}", run.revision.short(), format::time(ends_at));
         draft.emit_event(EventKind::Normal, "RollbackWindowStarted", &message);

@@ -225,6 +225,7 @@ fn update_stability(
         }
         _ => {}
     }
+    next.stability.is_crash_looping = next.phase.is_updating() && pod_state(report) == Some(PodState::CrashLooping);
 }
 
 /// Returns the state of the pods of a member that has the revision applied but is not healthy.

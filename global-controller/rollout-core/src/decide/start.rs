@@ -38,7 +38,7 @@ pub(super) fn track_newest_revision(draft: &mut Draft<'_>, rollout: &Rollout) {
 pub(crate) fn new_run(number: i64, rollout: &Rollout, payload: &Payload, gates: &GateSettings, now: Millis) -> Run {
     let mut run = Run { strategy: Strategy::of(rollout), ..Run::new(number, payload.clone(), now) };
     run.gating.defaults = Some(gates.defaults(None, rollout.pipeline.needs_source()));
-    run.gating.background_since = now;
+    run.gating.measured_since = now;
     run.coverage = Coverage::of(rollout);
     run.set_pipeline(&rollout.pipeline, |_| Vec::new());
     run

@@ -191,7 +191,7 @@ fn sync_pipeline(draft: &mut Draft<'_>, kind: CampaignKind, rollout: &Rollout) {
         run.pipeline.analysis_of(stage.measured_as()).cloned()
     };
     if updated.iter().any(|(stage, _)| analysis_in(&before, stage) != analysis_in(run, stage)) {
-        run.gating.background_since = inputs.now;
+        run.gating.measured_since = inputs.now;
     }
     draft.clear_tallies();
 }

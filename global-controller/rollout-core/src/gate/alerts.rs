@@ -9,8 +9,9 @@ use crate::{Map, Millis};
 /// Received alerts by fingerprint.
 pub type ReceivedAlerts = Map<ReceivedAlert>;
 
-/// The key prefix of a [`ReceivedAlerts`] entry that records the loss of firing alerts. The entry has no labels, and its
-/// `starts_at` is the latest start of a lost alert. Fingerprints are hexadecimal, so a sender cannot use the prefix.
+/// The key prefix of a [`ReceivedAlerts`] entry that records the loss of firing alerts. The entry has only the alerts'
+/// `namespace` label, if they had one. Its `starts_at` is the latest start of a lost alert.
+/// Fingerprints are hexadecimal, so a sender cannot use the prefix.
 pub const LOST_ALERTS_PREFIX: &str = "lost-";
 
 /// An alert as last received from Alertmanager.
@@ -28,12 +29,25 @@ pub struct ReceivedAlert {
     pub received_at: Millis,
 }
 
+impl ReceivedAlert {
+    /// The label that contains the namespace that an alert is about.
+    pub const NAMESPACE: &str = "namespace";
+
+    /// Returns the namespace that the alert is about, if any.
+    pub fn namespace(&self) -> Option<&str> {
+        self.labels.get(Self::NAMESPACE).map(String::as_str)
+    }
+}
+
 /// Selects the alerts that fail a gate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AlertRule {
     /// The labels that an alert must have.
     pub labels: BTreeMap<String, String>,
+    /// The namespaces whose alerts apply in addition to those of the release. `*` stands for all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<String>,
     /// The label that contains the member name.
     pub cluster_label: String,
     /// An always-firing alert that proves that alerting works.

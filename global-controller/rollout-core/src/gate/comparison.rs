@@ -8,19 +8,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{Confidence, Percentage, QueryResult, Verdict};
+use crds::{Percentage, QueryResult, Verdict};
 use serde::{Deserialize, Serialize};
 
-use super::measure::{Measurement, clamp_good, format_rate, single_value, total_value};
+use super::measure::{Measurement, format_rate, parse_request_counts};
 use super::sequential::{DropTest, Requests};
 use super::{Rule, wilson};
 use crate::Millis;
 
 /// The requirement for a query that is used in a comparison, as stated in messages.
 pub(crate) const COMPARISON_REQUIREMENT: &str = "must use {{window}} and either {{cluster}} or {{labels.KEY}}, and must not use {{revision}}, when analysis.compare is set";
-
-/// The confidence level required to conclude that a group is above or below the minimum.
-const CONFIDENCE: Confidence = Confidence::P95;
 
 /// One of the two compared groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -306,12 +303,12 @@ impl Requests {
     }
 
     /// Returns the fraction of requests that succeeded, or 1 if there were none.
-    fn success_rate(self) -> f64 {
+    pub(crate) fn success_rate(self) -> f64 {
         if self.total > 0.0 { 1.0 - self.failed / self.total } else { 1.0 }
     }
 
     fn confidence_interval(self) -> (f64, f64) {
-        if self.total > 0.0 { wilson::interval(self.total - self.failed, self.total, CONFIDENCE) } else { (0.0, 1.0) }
+        if self.total > 0.0 { wilson::interval(self.total - self.failed, self.total) } else { (0.0, 1.0) }
     }
 
     fn is_confidently_below(self, minimum: Percentage) -> bool {
@@ -323,17 +320,7 @@ impl Requests {
     }
 }
 
-/// Returns a member's requests from its `good` and `total` results. A member without any series had no requests.
-fn parse_request_counts(results: &[QueryResult]) -> Result<Requests, Measurement> {
-    let [good, total] = results else {
-        return Err(Measurement::inconclusive("the number of results does not match the number of queries"));
-    };
-    let total = total_value(total)?.max(0.0);
-    let good = clamp_good(single_value(good, "good")?, total)?;
-    Ok(Requests { total, failed: total - good })
-}
-
 #[allow(clippy::cast_precision_loss)] // A month in milliseconds is far below the precision limit of `f64`.
-fn millis_to_f64(millis: Millis) -> f64 {
+pub(crate) fn millis_to_f64(millis: Millis) -> f64 {
     millis as f64
 }

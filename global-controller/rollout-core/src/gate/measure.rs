@@ -1,9 +1,11 @@
 //! Converts the results of providers into a verdict.
 
-use crds::{Confidence, Percentage, QueryResult, Verdict};
+use crds::{QueryResult, Verdict};
 
+use super::Rule;
 use super::condition::Condition;
-use super::{Rule, wilson};
+use super::sequential::Requests;
+use super::success_rate::{RateLimits, RateTest};
 
 /// The maximum factor by which extrapolation can make the `good` count exceed the `total` count.
 const MAX_EXTRAPOLATION_FACTOR: f64 = 1.1;
@@ -42,12 +44,13 @@ impl Measurement {
 }
 
 impl Rule {
-    /// Evaluates the results of the rule's queries: `good` and `total` for a success rate, and otherwise one result.
+    /// Evaluates one measurement by itself: `good` and `total` for a success rate, and otherwise one result.
     pub fn measure(&self, results: &[QueryResult]) -> Measurement {
         match (self, results) {
-            (Self::SuccessRate { minimum, min_requests, confidence, .. }, [good, total]) => {
-                measure_success_rate(good, total, *minimum, *min_requests, *confidence)
-            }
+            (&Self::SuccessRate { minimum, min_requests, .. }, _) => match parse_request_counts(results) {
+                Ok(window) => RateTest::default().measure(window, 1.0, RateLimits { minimum, min_requests, series: 1 }),
+                Err(measured) => measured,
+            },
             (Self::Values { condition, .. }, [result]) => measure_values(result, condition),
             (Self::Check { .. }, [QueryResult::Finished(verdict, detail)]) => Measurement::of_check(*verdict, detail),
             (
@@ -59,44 +62,38 @@ impl Rule {
     }
 }
 
-fn measure_success_rate(
-    good: &QueryResult,
-    total: &QueryResult,
-    minimum: Percentage,
-    min_requests: u32,
-    confidence: Option<Confidence>,
-) -> Measurement {
-    let total = match total_value(total) {
-        Ok(total) => total,
-        Err(measured) => return measured,
-    };
-    if total < f64::from(min_requests) {
-        let detail = format!("{} requests, minRequests is {min_requests}", total.max(0.0).floor());
-        return Measurement::new(Verdict::NoData, &detail);
+impl RateTest {
+    /// Like [`Self::observe`], with the evidence as text.
+    pub(crate) fn measure(&mut self, window: Requests, weight: f64, limits: RateLimits) -> Measurement {
+        let RateLimits { minimum, min_requests, .. } = limits;
+        let (verdict, requests) = self.observe(window, weight, limits);
+        let rate = format_rate_near_minimum(requests.success_rate(), minimum.ratio());
+        let summary = format!("{rate}, minimum {minimum}, {} requests", requests.total.round());
+        let detail = match verdict {
+            Verdict::Pass | Verdict::Fail => summary,
+            Verdict::Inconclusive => format!("{summary}; this may be chance or a short burst"),
+            Verdict::NoData => format!("{} requests, minRequests is {min_requests}", requests.total.floor()),
+        };
+        Measurement::new(verdict, &detail)
     }
-    let good = match single_value(good, "good").and_then(|good| clamp_good(good, total)) {
-        Ok(good) => good,
-        Err(measured) => return measured,
+}
+
+/// Returns the requests in the results of a `good` and a `total` query.
+pub(crate) fn parse_request_counts(results: &[QueryResult]) -> Result<Requests, Measurement> {
+    let [good, total, ..] = results else {
+        return Err(Measurement::inconclusive("the number of results does not match the number of queries"));
     };
-    let threshold = minimum.ratio();
-    let (low, high) = confidence.map_or((good / total, good / total), |level| wilson::interval(good, total, level));
-    let verdict = match (low >= threshold, high < threshold) {
-        (true, _) => Verdict::Pass,
-        (_, true) => Verdict::Fail,
-        _ => Verdict::Inconclusive,
-    };
-    let interval = confidence
-        .map_or_else(String::new, |_| format!(", confidence interval {} to {}", format_rate(low), format_rate(high)));
-    let success = format_rate_near_minimum(good / total, threshold);
-    let detail = format!("{success}{interval}, minimum {minimum}, {} requests", total.round());
-    Measurement::new(verdict, &detail)
+    let total = total_value(total)?.max(0.0);
+    // A workload that fails every request never creates the series for successful ones.
+    let good = if good.values().is_ok_and(<[f64]>::is_empty) { 0.0 } else { single_value(good, "good")? };
+    Ok(Requests { total, failed: total - clamp_good(good, total)? })
 }
 
 /// Clamps the `good` count to the `total` count.
 ///
 /// Prometheus extrapolates both counts, so `good` can be slightly larger. A much larger or negative value means that
 /// the queries count different requests.
-pub(crate) fn clamp_good(good: f64, total: f64) -> Result<f64, Measurement> {
+fn clamp_good(good: f64, total: f64) -> Result<f64, Measurement> {
     if (0.0..=total * MAX_EXTRAPOLATION_FACTOR + 1.0).contains(&good) {
         return Ok(good.min(total));
     }
@@ -134,13 +131,13 @@ fn measure_values(result: &QueryResult, condition: &Condition) -> Measurement {
 }
 
 /// Returns the single value of a `total` query.
-pub(super) fn total_value(result: &QueryResult) -> Result<f64, Measurement> {
+fn total_value(result: &QueryResult) -> Result<f64, Measurement> {
     let total_is_empty = matches!(result, QueryResult::Values(values) if values.is_empty());
     single_value(result, "total").map_err(|measured| Measurement { total_is_empty, ..measured })
 }
 
 /// Returns the single value of a result.
-pub(crate) fn single_value(result: &QueryResult, query_name: &str) -> Result<f64, Measurement> {
+fn single_value(result: &QueryResult, query_name: &str) -> Result<f64, Measurement> {
     let values = result.values().map_err(|reason| Measurement::inconclusive(&format!("{query_name}: {reason}")))?;
     check_values(values, true)
         .map_err(|measured| Measurement { detail: format!("{query_name}: {}", measured.detail), ..measured })?;

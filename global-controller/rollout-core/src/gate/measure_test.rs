@@ -1,17 +1,11 @@
-use crds::{Confidence, Verdict};
+use crds::Verdict;
 
 use super::*;
 use crate::Template;
 
-fn rate(confidence: Option<Confidence>) -> Rule {
+fn rate() -> Rule {
     let query: Template = "n".parse().unwrap();
-    Rule::SuccessRate {
-        good: query.clone(),
-        total: query,
-        minimum: "99.5%".parse().unwrap(),
-        min_requests: 100,
-        confidence,
-    }
+    Rule::SuccessRate { good: query.clone(), total: query, minimum: "99.5%".parse().unwrap(), min_requests: 100 }
 }
 
 fn metric(condition: &str) -> Rule {
@@ -32,12 +26,16 @@ fn rule_26_success_rate_requires_enough_requests() {
     let cases = [
         (single(1000.0), single(1000.0), "Pass: 100%, minimum 99.5%, 1000 requests"),
         (single(995.0), single(1000.0), "Pass: 99.5%, minimum 99.5%, 1000 requests"),
-        (single(994.999), single(1000.0), "Fail: 99.49%, minimum 99.5%, 1000 requests"),
+        (
+            single(994.999),
+            single(1000.0),
+            "Inconclusive: 99.49%, minimum 99.5%, 1000 requests; this may be chance or a short burst",
+        ),
         (single(1000.5), single(1000.0), "Pass: 100%, minimum 99.5%, 1000 requests"),
         (single(0.0), single(100.0), "Fail: 0%, minimum 99.5%, 100 requests"),
         (single(0.0), single(99.9), "NoData: 99 requests, minRequests is 100"),
         (single(0.0), single(0.0), "NoData: 0 requests, minRequests is 100"),
-        (QueryResult::Values(vec![]), single(200.0), "NoData: good: no series"),
+        (QueryResult::Values(vec![]), single(200.0), "Fail: 0%, minimum 99.5%, 200 requests"),
         (single(200.0), QueryResult::Values(vec![]), "NoData: total: no series"),
         (single(f64::NAN), single(200.0), "NoData: good: not a number (NaN)"),
         (single(1.0), single(f64::INFINITY), "Inconclusive: total: infinite value"),
@@ -49,14 +47,14 @@ fn rule_26_success_rate_requires_enough_requests() {
         (QueryResult::Failed("timeout after 10s".to_owned()), single(200.0), "Inconclusive: good: timeout after 10s"),
     ];
     for (good, total, expected) in cases {
-        assert_eq!(describe(&rate(None), &[good, total]), expected);
+        assert_eq!(describe(&rate(), &[good, total]), expected);
     }
 }
 
 #[test]
 fn formatted_rate_never_crosses_the_minimum() {
     let describe = |good: f64, total: f64, minimum: &str| {
-        let mut metric = rate(None);
+        let mut metric = rate();
         if let Rule::SuccessRate { minimum: threshold, .. } = &mut metric {
             *threshold = minimum.parse().unwrap();
         }
@@ -64,23 +62,32 @@ fn formatted_rate_never_crosses_the_minimum() {
     };
     assert_eq!(describe(248.3672, 255.8662, "99.5%"), "Fail: 97.06%, minimum 99.5%, 256 requests");
     assert_eq!(describe(9_707.0, 10_000.0, "99.5%"), "Fail: 97.07%, minimum 99.5%, 10000 requests");
-    assert_eq!(describe(99_499.9, 100_000.0, "99.5%"), "Fail: 99.49%, minimum 99.5%, 100000 requests");
+    assert_eq!(
+        describe(99_499.9, 100_000.0, "99.5%"),
+        "Inconclusive: 99.49%, minimum 99.5%, 100000 requests; this may be chance or a short burst"
+    );
     assert_eq!(describe(99_996.0, 100_000.0, "99.995%"), "Pass: 99.996%, minimum 99.995%, 100000 requests");
 }
 
 #[test]
-fn few_requests_are_inconclusive_with_confidence() {
-    let rate = rate(Some(Confidence::P95));
-    let verdict_for = |good: f64, total: f64| rate.measure(&[single(good), single(total)]).verdict;
-    assert_eq!(verdict_for(100.0, 100.0), Verdict::Inconclusive, "100 of 100 is consistent with a true rate of 96.3%");
-    assert_eq!(verdict_for(764.0, 764.0), Verdict::Inconclusive);
-    assert_eq!(verdict_for(765.0, 765.0), Verdict::Pass, "765 of 765 is enough to show 99.5%");
-    assert_eq!(verdict_for(9_990.0, 10_000.0), Verdict::Pass);
-    assert_eq!(verdict_for(9_950.0, 10_000.0), Verdict::Inconclusive);
-    assert_eq!(verdict_for(9_900.0, 10_000.0), Verdict::Fail);
-    assert_eq!(verdict_for(97.0, 100.0), Verdict::Fail, "too few requests to pass can be enough to fail");
-    let detail = describe(&rate, &[single(995.0), single(1000.0)]);
-    assert_eq!(detail, "Inconclusive: 99.5%, confidence interval 98.83% to 99.78%, minimum 99.5%, 1000 requests");
+fn rule_23_one_error_in_few_requests_does_not_fail() {
+    assert_eq!(rate().measure(&[single(149.0), single(150.0)]).verdict, Verdict::Inconclusive);
+    assert_eq!(rate().measure(&[single(135.0), single(150.0)]).verdict, Verdict::Fail);
+}
+
+#[test]
+fn rule_27_fallback_is_removed_if_it_alone_could_produce_the_result() {
+    for (written, sent) in [
+        ("sum(errors) or vector(0)", "sum(errors)"),
+        ("100 * sum(errors OR on() vector(0))", "100 * sum(errors )"),
+        ("sum(errors) default 0", "sum(errors)"),
+        ("(errors or vector(0)) / total", "(errors or vector(0)) / total"),
+        ("(errors or vector(0)) / total or vector(0)", "(errors or vector(0)) / total"),
+        ("(errors or vector(0)) / (total or vector(1))", "(errors or vector(0)) / (total )"),
+        ("errors or 0 * total", "errors or 0 * total"),
+    ] {
+        assert_eq!(Template::builtin(written).requiring_series().as_str(), sent);
+    }
 }
 
 #[test]
@@ -151,7 +158,7 @@ fn untrusted_error_text_is_truncated() {
 
 #[test]
 fn rule_27_good_count_outside_total_is_inconclusive() {
-    let metric = rate(None);
+    let metric = rate();
     for (good, verdict) in [(1000.0, Verdict::Pass), (1050.0, Verdict::Pass), (6000.0, Verdict::Inconclusive)] {
         let measured = metric.measure(&[QueryResult::Values(vec![good]), QueryResult::Values(vec![1000.0])]);
         assert_eq!(measured.verdict, verdict, "{good}: {}", measured.detail);

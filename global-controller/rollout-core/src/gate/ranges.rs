@@ -41,6 +41,12 @@ impl QueryRanges {
         Self(reads(query.as_str()))
     }
 
+    /// Returns the longest range of the query, in seconds.
+    #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // Seconds are far below 2^52.
+    pub(crate) fn longest_range(&self, window: i64) -> i64 {
+        self.0.iter().map(|read| read.range.at(window as f64) as i64).max().unwrap_or(0)
+    }
+
     /// Returns why a measurement with this timing must not be taken, if there is a reason.
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // Seconds are far below 2^52.
     pub(crate) fn violation(&self, timing: Timing) -> Option<RangeViolation> {

@@ -24,9 +24,8 @@ const UNITS: [(&str, f64); 8] = [
 /// Words that are followed by a list of labels.
 const LABEL_LISTS: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
 /// Other words that are not metric names.
-const KEYWORDS: [&str; 15] = [
+const KEYWORDS: [&str; 13] = [
     "and",
-    "or",
     "unless",
     "bool",
     "atan2",
@@ -34,7 +33,6 @@ const KEYWORDS: [&str; 15] = [
     "nan",
     "anchored",
     "smoothed",
-    "default",
     "if",
     "ifnot",
     "limit",
@@ -80,6 +78,8 @@ pub(super) struct Read {
     pub pinned_at: Option<f64>,
     /// Within a `WITH` template, the index of the parameter that is read.
     parameter: Option<usize>,
+    /// Whether a constant takes the place of an empty result.
+    has_fallback: bool,
 }
 
 impl Read {
@@ -94,6 +94,11 @@ impl Read {
 pub(super) fn reads(template: &str) -> Vec<Read> {
     let tokens = tokenize(template);
     Scanner { tokens: &tokens, depth: 0, definitions: Vec::new() }.expression()
+}
+
+/// Returns whether a query has a selector that no constant can replace.
+pub(super) fn requires_series(template: &str) -> bool {
+    reads(template).iter().any(|read| !read.has_fallback)
 }
 
 /// Splits a template into words and punctuation. A string or a set of label matchers becomes its first character.
@@ -202,8 +207,22 @@ impl<'a> Scanner<'a> {
 
     /// Scans up to the next comma or closing parenthesis.
     fn expression(&mut self) -> Vec<Read> {
+        let mut reads = self.alternative();
+        while self.accept("or") || self.accept("default") {
+            let next = self.alternative();
+            let has_fallback = [&reads, &next].iter().any(|side| side.iter().all(|read| read.has_fallback));
+            add_distinct(&mut reads, next);
+            for read in &mut reads {
+                read.has_fallback |= has_fallback;
+            }
+        }
+        reads
+    }
+
+    /// Scans one operand of `or` or `default`, which have the lowest precedence.
+    fn alternative(&mut self) -> Vec<Read> {
         let mut reads = Vec::new();
-        while !matches!(self.peek(), "" | "," | ")") {
+        while !["", ",", ")", "or", "default"].iter().any(|end| self.peek().eq_ignore_ascii_case(end)) {
             let (operand, modifiers) = (self.nested(Self::operand), self.modifiers());
             add_distinct(&mut reads, operand.into_iter().map(|read| read.within(modifiers)));
         }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::comparison::Comparison;
 use super::measure::Measurement;
+use super::success_rate::RateTest;
 use super::template::Query;
 use crate::common::format;
 use crate::{Map, Millis};
@@ -13,6 +14,9 @@ use crate::{Map, Millis};
 const MAX_STORED_QUERIES: usize = 2;
 /// The maximum length of a stored query, as set by the status schema.
 const MAX_QUERY_CHARS: usize = 1024;
+/// The number of consecutive passes after which earlier failures no longer count. Otherwise unrelated blips would add up
+/// during a long wait.
+const RECOVERY_PASSES: u32 = 10;
 
 /// Identifies a series: a metric and, for per-member metrics, a member.
 ///
@@ -20,33 +24,22 @@ const MAX_QUERY_CHARS: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct SampleKey {
-    /// The name of the metric.
+    /// The name of the metric, with the stage or the workload if it has a series for each.
     pub metric: String,
     /// The measured member, or `None` for a fleet-wide series.
     pub member: Option<String>,
-    /// Whether the series belongs to the background analysis, which counts over the whole run.
-    pub background: bool,
 }
 
-/// The prefix of a background metric in keys. Metric names never contain it.
-const BACKGROUND_PREFIX: char = '+';
-
 impl SampleKey {
-    /// Returns the metric name as encoded in keys.
-    pub fn encoded_metric(&self) -> String {
-        if self.background { format!("{BACKGROUND_PREFIX}{}", self.metric) } else { self.metric.clone() }
-    }
-
-    /// Creates a key from a metric name as encoded in keys.
-    pub fn from_encoded(metric: &str, member: Option<&str>) -> Self {
-        let (name, background) = metric.strip_prefix(BACKGROUND_PREFIX).map_or((metric, false), |name| (name, true));
-        Self { metric: name.to_owned(), member: member.map(str::to_owned), background }
+    /// Creates the key of a metric on a member, or on all members.
+    pub fn new(metric: &str, member: Option<&str>) -> Self {
+        Self { metric: metric.to_owned(), member: member.map(str::to_owned) }
     }
 }
 
 impl From<SampleKey> for String {
     fn from(key: SampleKey) -> Self {
-        let metric = key.encoded_metric();
+        let metric = key.metric;
         match key.member {
             Some(member) => format!("{metric}/{member}"),
             None => metric,
@@ -57,29 +50,28 @@ impl From<SampleKey> for String {
 impl From<String> for SampleKey {
     fn from(text: String) -> Self {
         match text.split_once('/') {
-            Some((metric, member)) => Self::from_encoded(metric, Some(member)),
-            None => Self::from_encoded(&text, None),
+            Some((metric, member)) => Self::new(metric, Some(member)),
+            None => Self::new(&text, None),
         }
     }
 }
 
 impl std::fmt::Display for SampleKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let suffix = if self.background { " (background)" } else { "" };
         match &self.member {
-            Some(member) => write!(f, "{} on {member}{suffix}", self.metric),
-            None => write!(f, "{}{suffix}", self.metric),
+            Some(member) => write!(f, "{} on {member}", self.metric),
+            None => write!(f, "{}", self.metric),
         }
     }
 }
 
-/// Identifies one pause, soak or background analysis of a run. Measurements from one gate are not evidence in another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Identifies one pause or soak, or the whole analysis of a run. Measurements from one gate do not pass another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GateId {
     /// The run number.
     pub run: i64,
-    /// The 0-based step index. Always 0 for background analysis. For the analysis of a policy, its version.
+    /// The 0-based step index. Always 0 for a whole analysis. For the analysis of a policy, its version.
     pub step: usize,
     /// The time at which the gate started or last restarted.
     pub started_at: Millis,
@@ -111,6 +103,12 @@ pub struct Sample {
     pub failed: u32,
     /// The number of measurements that were inconclusive or had no data.
     pub unknown: u32,
+    /// The number of `unknown` measurements that counted requests toward a success rate.
+    #[serde(default)]
+    pub undecided: u32,
+    /// What the series keeps from one gate to the next.
+    #[serde(default)]
+    pub history: SeriesHistory,
     /// The state of the control group comparison, for a comparison metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Comparison>,
@@ -123,6 +121,50 @@ pub struct Sample {
     /// The check that runs once in this gate, until its provider has released it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<Box<CheckProgress>>,
+}
+
+/// The evidence that a series accumulates in and between the pauses of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SeriesHistory {
+    /// The whole analysis. A retry or a changed analysis starts a new one.
+    pub(crate) analysis: GateId,
+    /// The failed measurements that count against `failureLimit`.
+    pub(crate) failures: u32,
+    /// Whether `failures` has exceeded the limit.
+    pub(crate) has_failed: bool,
+    /// The passes since the last failure.
+    pub(crate) passes: u32,
+    /// The time of the last pass, or 0.
+    pub(crate) passed_at: Millis,
+    /// The time of the last measurement that got no usable result from its source, or 0.
+    pub(crate) errored_at: Millis,
+    pub(crate) rate: RateTest,
+    /// The time of the last measurement that `rate` has observed, or 0.
+    pub(crate) counted_at: Millis,
+    /// Whether the workload serves requests or did so recently, if that is known.
+    pub(crate) is_serving: Option<bool>,
+}
+
+impl SeriesHistory {
+    /// Counts a verdict. A series that has exceeded its limit stays failed.
+    pub(crate) fn count(&mut self, verdict: Verdict, at: Millis, failure_limit: u32) {
+        match verdict {
+            Verdict::Fail => {
+                self.failures = self.failures.saturating_add(1);
+                self.passes = 0;
+            }
+            Verdict::Pass => {
+                self.passes = self.passes.saturating_add(1);
+                self.passed_at = at;
+            }
+            Verdict::Inconclusive | Verdict::NoData => {}
+        }
+        self.has_failed = self.failures > failure_limit;
+        if self.passes >= RECOVERY_PASSES && !self.has_failed {
+            self.failures = 0;
+        }
+    }
 }
 
 /// The state of a check that outlives the call that starts it (rule 67).
@@ -189,6 +231,8 @@ impl Sample {
             passed: counted(|before| before.passed, verdict == Verdict::Pass),
             failed: counted(|before| before.failed, verdict == Verdict::Fail),
             unknown: counted(|before| before.unknown, matches!(verdict, Verdict::Inconclusive | Verdict::NoData)),
+            undecided: before.map_or(0, |before| before.undecided),
+            history: SeriesHistory::default(),
             comparison: before.and_then(|before| before.comparison.clone()),
             queries: if verdict == Verdict::Pass { Vec::new() } else { stored.collect() },
             preflight_hash: String::new(),
@@ -211,8 +255,17 @@ impl Sample {
         QueryEvidence { queries: self.queries.clone(), at }
     }
 
-    /// Returns the number of measurements that passed or failed.
-    pub(crate) fn conclusive_count(&self) -> u32 {
-        self.passed.saturating_add(self.failed)
+    /// Returns the sample if it belongs to any gate of this analysis and revision.
+    pub(crate) fn if_in_analysis<'a>(
+        sample: Option<&'a Self>,
+        analysis: GateId,
+        revision: &Revision,
+    ) -> Option<&'a Self> {
+        sample.filter(|sample| sample.history.analysis == analysis && sample.revision == *revision)
+    }
+
+    /// Returns the number of measurements that had data.
+    pub(crate) fn count_with_data(&self) -> u32 {
+        self.passed.saturating_add(self.failed).saturating_add(self.undecided)
     }
 }

@@ -1,10 +1,11 @@
 //! PromQL query templates with placeholders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use crds::Check;
 
+use super::reads::requires_series;
 use super::serde_text::as_text;
 
 /// Replaces the member's name or label in [`MemberPattern::marked`], so that queries that differ only by member have
@@ -70,6 +71,7 @@ enum Part {
     Cluster,
     Namespace,
     Workload,
+    Pods,
     Revision,
     Label(String),
     Window,
@@ -80,7 +82,7 @@ enum Part {
 pub enum TemplateError {
     /// An unknown placeholder.
     #[error(
-        "unknown placeholder {{{{{0}}}}}: must be {{{{cluster}}}}, {{{{namespace}}}}, {{{{workload}}}}, {{{{revision}}}}, {{{{labels.KEY}}}} or {{{{window}}}}"
+        "unknown placeholder {{{{{0}}}}}: must be {{{{cluster}}}}, {{{{namespace}}}}, {{{{workload}}}}, {{{{pods}}}}, {{{{revision}}}}, {{{{labels.KEY}}}} or {{{{window}}}}"
     )]
     Unknown(String),
     /// `{{` without `}}`.
@@ -102,6 +104,8 @@ pub(crate) enum UnresolvedPlaceholder {
     Namespace,
     /// The payload has no single workload.
     Workload,
+    /// The names of the pods cannot be derived from the payload.
+    Pods,
     /// A check resolves to this namespace, in which the payload has no object.
     ForeignNamespace(String),
     /// A check uses this web source, which is not allowed for the namespaces of the payload.
@@ -114,6 +118,7 @@ pub(crate) struct PlaceholderValues<'a> {
     pub cluster: &'a str,
     pub namespace: &'a str,
     pub workload: &'a str,
+    pub pods: &'a str,
     pub revision: &'a str,
     pub labels: &'a BTreeMap<String, String>,
     pub window_seconds: i64,
@@ -194,6 +199,7 @@ impl Part {
             "cluster" => return Ok(Self::Cluster),
             "namespace" => return Ok(Self::Namespace),
             "workload" => return Ok(Self::Workload),
+            "pods" => return Ok(Self::Pods),
             "revision" => return Ok(Self::Revision),
             "window" => return Ok(Self::Window),
             _ => {}
@@ -212,6 +218,7 @@ impl Part {
             Self::Cluster => Some(values.cluster),
             Self::Namespace => Some(values.namespace),
             Self::Workload => Some(values.workload),
+            Self::Pods => Some(values.pods),
             Self::Revision => Some(values.revision),
             Self::Label(key) => values.labels.get(key).map(String::as_str),
             Self::Text(_) | Self::Window => None,
@@ -244,8 +251,15 @@ impl Template {
     /// Returns whether the template can be used in a comparison: it selects by member and time window, and not by
     /// revision.
     pub fn is_comparable(&self) -> bool {
-        let contains_part = |part: &Part| self.parts.contains(part);
-        self.selects_member() && contains_part(&Part::Window) && !self.selects_revision()
+        self.selects_member() && self.has_window() && !self.selects_revision()
+    }
+
+    pub(crate) fn has_window(&self) -> bool {
+        self.parts.contains(&Part::Window)
+    }
+
+    pub(crate) fn selects_workload(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Workload | Part::Pods))
     }
 
     /// Returns whether the template selects a single revision.
@@ -258,7 +272,15 @@ impl Template {
         let labels = BTreeMap::new();
         let (cluster, namespace, workload, revision) = ("cluster", "namespace", "workload", "revision");
         self.substitute(
-            PlaceholderValues { cluster, namespace, workload, revision, labels: &labels, window_seconds: 60 },
+            PlaceholderValues {
+                cluster,
+                namespace,
+                workload,
+                pods: "pods",
+                revision,
+                labels: &labels,
+                window_seconds: 60,
+            },
             false,
         )
     }
@@ -270,13 +292,36 @@ impl Template {
         Self { text: remove_fallbacks(&self.text), parts: self.parts.iter().map(strip).collect() }
     }
 
+    /// Removes fallbacks from the end until the result depends on a series, so that a mistyped selector has no data
+    /// (rule 27). In `(errors or vector(0)) / total`, the fallback stays.
+    pub(crate) fn requiring_series(self) -> Self {
+        if requires_series(&self.text) {
+            return self;
+        }
+        let lowercase = self.text.to_ascii_lowercase();
+        let starts = lowercase.match_indices("or").map(|(at, _)| at);
+        let defaults = lowercase.match_indices("default").map(|(at, _)| at.saturating_sub(1));
+        for at in starts.chain(defaults).collect::<BTreeSet<_>>().into_iter().rev() {
+            let Some((kept, rest)) = self.text.split_at_checked(at) else { continue };
+            let candidate = [kept, &remove_fallbacks(rest)].concat();
+            if candidate != self.text && requires_series(&candidate) {
+                return Self::builtin(candidate.trim_end());
+            }
+        }
+        self
+    }
+
     /// Returns the first placeholder that has no value.
     fn find_unresolved(&self, values: PlaceholderValues<'_>) -> Option<UnresolvedPlaceholder> {
+        // The remedy for the pods also supplies the namespace.
+        if values.pods.is_empty() && self.parts.contains(&Part::Pods) {
+            return Some(UnresolvedPlaceholder::Pods);
+        }
         self.parts.iter().filter(|part| part.value_in(values).is_none_or(str::is_empty)).find_map(|part| match part {
             Part::Label(key) => Some(UnresolvedPlaceholder::Label(key.clone())),
             Part::Namespace => Some(UnresolvedPlaceholder::Namespace),
             Part::Workload => Some(UnresolvedPlaceholder::Workload),
-            Part::Text(_) | Part::Cluster | Part::Revision | Part::Window => None,
+            Part::Text(_) | Part::Cluster | Part::Pods | Part::Revision | Part::Window => None,
         })
     }
 
@@ -346,6 +391,7 @@ mod tests {
         let values = PlaceholderValues {
             cluster: "m1",
             namespace: "shop",
+            pods: "",
             workload: "checkout",
             revision: "1f2e",
             labels: &labels,
@@ -359,8 +405,15 @@ mod tests {
         let labels = BTreeMap::from([("zone".to_owned(), "east".to_owned())]);
         let pattern_of = |text: &str, cluster: &str| {
             let (namespace, workload, revision) = ("shop", "checkout", "1f2e");
-            let values =
-                PlaceholderValues { cluster, namespace, workload, revision, labels: &labels, window_seconds: 9 };
+            let values = PlaceholderValues {
+                pods: "",
+                cluster,
+                namespace,
+                workload,
+                revision,
+                labels: &labels,
+                window_seconds: 9,
+            };
             text.parse::<Template>().unwrap().render(values).unwrap().member_pattern
         };
         let member_pattern =

@@ -1,28 +1,19 @@
 //! Confidence intervals for a measured success rate.
 
-use crds::Confidence;
+/// The standard normal quantile for a two-sided 95% interval.
+const Z: f64 = 1.959_963_984_540_054;
 
-/// Returns the Wilson score interval (Wilson, 1927) for `good` successes out of `total`. Both bounds are between 0 and
+/// Returns the 95% Wilson score interval (Wilson, 1927) for `good` successes out of `total`. Both bounds are between 0 and
 /// 1.
 ///
 /// Unlike the normal approximation, it does not collapse to a point for rates near 1 or small samples. For example, 50
 /// successes out of 50 are consistent with a true rate of 92.9%.
-pub(super) fn interval(good: f64, total: f64, confidence: Confidence) -> (f64, f64) {
-    let z = quantile(confidence);
-    let (rate, z2) = (good / total, z * z);
+pub(super) fn interval(good: f64, total: f64) -> (f64, f64) {
+    let (rate, z2) = (good / total, Z * Z);
     let scale = 1.0 + z2 / total;
     let center = (rate + z2 / (2.0 * total)) / scale;
-    let half = z * (rate * (1.0 - rate) / total + z2 / (4.0 * total * total)).sqrt() / scale;
+    let half = Z * (rate * (1.0 - rate) / total + z2 / (4.0 * total * total)).sqrt() / scale;
     ((center - half).max(0.0), (center + half).min(1.0))
-}
-
-/// Returns the standard normal quantile for a two-sided interval.
-fn quantile(confidence: Confidence) -> f64 {
-    match confidence {
-        Confidence::P90 => 1.644_853_626_951_472_2,
-        Confidence::P95 => 1.959_963_984_540_054,
-        Confidence::P99 => 2.575_829_303_548_900_4,
-    }
 }
 
 #[cfg(test)]
@@ -39,18 +30,9 @@ mod tests {
             (1.0, 29.0, 0.0061, 0.1718),
         ];
         for (good, total, low, high) in cases {
-            let (found_low, found_high) = interval(good, total, Confidence::P95);
+            let (found_low, found_high) = interval(good, total);
             assert!((found_low - low).abs() < 5.1e-5, "{good} of {total}: {found_low} is not {low}");
             assert!((found_high - high).abs() < 5.1e-5, "{good} of {total}: {found_high} is not {high}");
         }
-    }
-
-    #[test]
-    fn higher_confidence_widens_the_interval() {
-        let width = |confidence| {
-            let (low, high) = interval(5.0, 10.0, confidence);
-            high - low
-        };
-        assert!(width(Confidence::P90) < width(Confidence::P95) && width(Confidence::P95) < width(Confidence::P99));
     }
 }

@@ -38,7 +38,7 @@ impl Default for FailureRules {
         Self {
             progress_deadline_seconds: 600,
             unhealthy_grace_period_seconds: default_grace_period(),
-            min_ready_seconds: 0,
+            min_ready_seconds: 5,
             tolerance: FailureTolerance::Soft,
             max_unreachable: zero_members(),
             mode: RollbackMode::Automatic,

@@ -52,6 +52,9 @@ pub struct Stage {
     pub steps: Vec<Step>,
     /// The seconds for which the stage must stay healthy at its end.
     pub soak_seconds: u32,
+    /// Whether the soak exists only because the stage has an analysis and no pause.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_default_soak: bool,
     /// The maximum number of members updating at once.
     pub max_concurrency: IntOrPercent,
     /// The number of members that may fail before the run fails.
@@ -122,13 +125,16 @@ impl Pipeline {
         self.stages.iter().any(|stage| self.analysis_of(&stage.name).is_none_or(needs_source))
     }
 
-    /// Returns the longest time that `initialDelay` postpones a first measurement, in seconds.
+    /// Returns the longest time by which `initialDelay` and `failureLimit` can postpone a failure, in seconds.
     pub(crate) fn longest_warm_up(&self) -> u32 {
-        let schedules = self
-            .analyses()
-            .flat_map(|(_, analysis)| analysis.metrics.iter().map(|metric| metric.schedule).chain([analysis.schedule]));
-        let delayed = schedules.filter(|schedule| schedule.initial_delay_seconds > 0);
-        delayed.map(|schedule| schedule.initial_delay_seconds + schedule.interval_seconds).max().unwrap_or(0)
+        let schedules = self.analyses().flat_map(|(_, analysis)| {
+            let own = (analysis.schedule, analysis.schedule.failure_limit.unwrap_or(0));
+            analysis.metrics.iter().map(|metric| (metric.schedule, metric.failure_limit())).chain([own])
+        });
+        let delayed = schedules.filter(|(schedule, limit)| schedule.initial_delay_seconds > 0 || *limit > 0);
+        let seconds =
+            delayed.map(|(schedule, limit)| schedule.initial_delay_seconds + (limit + 1) * schedule.interval_seconds);
+        seconds.max().unwrap_or(0)
     }
 
     /// Returns the longest pause or soak of any stage, in seconds.
@@ -149,9 +155,11 @@ impl Stage {
     }
 
     /// Returns whether members may catch up to an accepted revision that has succeeded in the stages `passed`. Every
-    /// accepted revision has passed `canary`, and a stage without steps and soak is the same as a catch-up.
+    /// accepted revision has passed `canary`, and a stage that sets no steps and soak is the same as a catch-up.
     pub(crate) fn allows_catch_up(&self, passed: &[String]) -> bool {
-        self.name.is_empty() || passed.contains(&self.name) || (self.steps.is_empty() && self.soak_seconds == 0)
+        self.name.is_empty()
+            || passed.contains(&self.name)
+            || (self.steps.is_empty() && (self.soak_seconds == 0 || self.has_default_soak))
     }
 }
 

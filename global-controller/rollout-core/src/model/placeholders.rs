@@ -2,10 +2,14 @@
 
 use std::borrow::Cow;
 
-use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, ObjectRef, Payload, short_sha256};
+use crds::{CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, short_sha256};
 
+use crate::gate::conventions::pod_name_pattern;
 use crate::gate::template::{PlaceholderValues, UnresolvedPlaceholder};
-use crate::{Gate, GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, RunPhase, Template, UpdateStatus};
+use crate::{GateId, Inputs, MemberRecord, Metric, Query, Rule, Run, RunPhase, Template, UpdateStatus};
+
+/// The maximum number of workloads that a success rate measures. Each has a series on every member.
+pub(crate) const MAX_WORKLOADS: usize = 32;
 
 /// What the queries of a metric are rendered for.
 #[derive(Clone, Copy, Debug)]
@@ -20,14 +24,45 @@ pub(crate) struct QueryScope<'a> {
 }
 
 impl Run {
-    /// Renders the queries of a metric. For a preflight, queries have no fallbacks, and a check is a dry run.
+    /// Returns the workloads for which a metric has separate series. The only entry is `None` if the metric selects no
+    /// workload, or if the payload does not show which.
+    pub(crate) fn workloads_of(&self, metric: &Metric) -> Vec<Option<MeasuredWorkload>> {
+        if !metric.rule.any_template(Template::selects_workload) {
+            return vec![None];
+        }
+        let workloads =
+            if metric.workloads.is_empty() { list_workloads(&self.payload) } else { metric.workloads.clone() };
+        let limit = if metric.rule.counts_requests() { MAX_WORKLOADS } else { 1 };
+        if (1..=limit).contains(&workloads.len()) { workloads.into_iter().map(Some).collect() } else { vec![None] }
+    }
+
+    /// Renders the queries of a metric for all of its workloads.
     pub(crate) fn render_metric(
         &self,
         metric: &Metric,
+        scope: QueryScope<'_>,
+        inputs: &Inputs,
+    ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
+        let mut queries = Vec::new();
+        for workload in self.workloads_of(metric) {
+            queries.extend(self.render_series(metric, workload.as_ref(), scope, inputs)?);
+        }
+        Ok(queries)
+    }
+
+    /// Renders the queries of one series. For a preflight, queries have no fallbacks, and a check is a dry run.
+    pub(crate) fn render_series(
+        &self,
+        metric: &Metric,
+        measured: Option<&MeasuredWorkload>,
         QueryScope { rollout, member, window_seconds, gate }: QueryScope<'_>,
         inputs: &Inputs,
     ) -> Result<Vec<Query>, UnresolvedPlaceholder> {
-        let (namespace, workload) = queried_workload(&self.payload);
+        let pods = &measured.and_then(pod_name_pattern).unwrap_or_default();
+        let (namespace, workload) = match measured {
+            Some(measured) => (measured.namespace.as_str(), measured.name.as_str()),
+            None => queried_workload(&self.payload),
+        };
         // If each member has its own object on the hub, the object's name contains a placeholder. For example,
         // `checkout-{{cluster}}` becomes `checkout-prod-us` in the query for member prod-us.
         let workload = match member {
@@ -38,7 +73,7 @@ impl Run {
         // Only a template that does not select a member is rendered without one.
         let (cluster, revision) = (member.unwrap_or_default(), self.revision.as_str());
         let labels = inputs.labels_of(cluster);
-        let values = PlaceholderValues { cluster, namespace, workload, revision, labels, window_seconds };
+        let values = PlaceholderValues { cluster, namespace, workload, pods, revision, labels, window_seconds };
         if let Rule::Check { check } = &metric.rule {
             // The result of a preflight counts only while its queries stay the same, so it does not use the current time.
             let spec = check.render(values, gate.map_or(window_seconds, |_| inputs.now / 1000))?;
@@ -80,10 +115,10 @@ impl Run {
             && followed.is_none_or(|rollout| rollout.payload.as_ref().is_some_and(|payload| allows(&payload.content)))
     }
 
-    /// Returns whether the current stage measures anything from the 0-based `step` on.
-    pub(crate) fn measures_from(&self, step: usize, gate: &Gate) -> bool {
+    /// Returns whether the current stage depends on measurements from the 0-based `step` on.
+    pub(crate) fn measures_from(&self, step: usize) -> bool {
         let has_pause = self.strategy.steps.iter().skip(step).any(|step| step.pause_seconds > 0);
-        has_pause || self.strategy.soak_seconds > 0 || gate.background || self.expedited_by.is_some()
+        has_pause || self.strategy.soak_seconds > 0 || self.expedited_by.is_some()
     }
 
     /// Returns the next step for a user if a placeholder has no value for a member that waits for the revision.
@@ -112,7 +147,7 @@ impl Run {
             _ => return None,
         };
         let has_pause = self.pipeline.stage(&self.stage_at(index).name).is_some_and(|stage| stage.longest_pause() > 0);
-        gate.metrics.iter().filter(|_| has_pause || gate.background).find_map(|metric| {
+        gate.metrics.iter().filter(|_| has_pause).find_map(|metric| {
             let scope = QueryScope {
                 rollout: "",
                 member: (metric.rule.is_comparison() || metric.is_per_member()).then_some(member),
@@ -142,11 +177,33 @@ impl UnresolvedPlaceholder {
                 "{{namespace}} needs a payload with exactly one namespace. Write the namespace in the analysis"
                     .to_owned()
             }
+            Self::Pods => format!(
+                "the pods to measure cannot be derived from the payload. List up to {MAX_WORKLOADS} workloads in spec.analysis.successRate.workloads (names over 56 characters need good and total), or set spec.analysis.timerOnly: true"
+            ),
             Self::Workload => {
                 "{{workload}} needs a payload with exactly one workload. Write the name in the analysis".to_owned()
             }
         }
     }
+}
+
+/// Returns the workloads of a payload, or none if it also deploys workloads that it does not contain.
+fn list_workloads(payload: &Payload) -> Vec<MeasuredWorkload> {
+    let new = |kind: &str, namespace: &str, name: &str| MeasuredWorkload {
+        kind: kind.to_owned(),
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    };
+    if let Some(workload) = payload.workload() {
+        return vec![new(workload.kind.as_str(), &workload.namespace, &workload.name)];
+    }
+    if payload.objects().iter().any(ObjectRef::deploys_other_objects) {
+        return Vec::new();
+    }
+    let workloads = payload.objects().iter().filter(|object| object.serves_requests()).map(|object| {
+        new(if object.kind == "Service" { "KnativeService" } else { &object.kind }, &object.namespace, &object.name)
+    });
+    workloads.collect()
 }
 
 /// Returns the namespace and name of the workload that queries refer to. Each is empty unless it is unambiguous.

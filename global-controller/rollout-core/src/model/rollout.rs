@@ -128,10 +128,19 @@ impl Rollout {
         self.queued.as_ref().or(self.payload.as_ref().map(|payload| &payload.revision))
     }
 
-    /// Returns whether the rollout can have a gate: its payload serves requests, or it defines an analysis.
-    pub(crate) fn can_be_measured(&self) -> bool {
-        self.pipeline.analyses().next().is_some()
-            || self.payload.as_ref().is_none_or(|payload| payload.content.serves_requests())
+    /// Returns why no metric is ever checked, if the spec asks for that.
+    pub(crate) fn describe_health_only(&self) -> Option<&'static str> {
+        let pipeline = &self.pipeline;
+        if pipeline.resolution.problem.is_some() {
+            return None;
+        }
+        let mut pausing = pipeline.stages.iter().filter(|stage| stage.longest_pause() > 0).peekable();
+        if pausing.peek().is_none() {
+            return Some("Only health is checked during a run, because the rollout has no analysis, pause or soak");
+        }
+        pausing
+            .all(|stage| pipeline.analysis_of(&stage.name).is_some_and(|analysis| analysis.timer_only))
+            .then_some("Only health is checked during pauses, because analysis.timerOnly is set")
     }
 }
 

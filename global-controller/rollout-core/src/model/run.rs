@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::format;
 use crate::{
-    AssignmentPolicy, Coverage, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis, OnConflict,
-    Payload, Pipeline, QueryEvidence, Rollout, StageProgress, Step, Weight,
+    Analysis, AssignmentPolicy, Coverage, FailureRules, Gate, GateDefaults, MemberPhase, MemberRecord, Millis,
+    OnConflict, Payload, Pipeline, QueryEvidence, Rollout, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -184,8 +184,9 @@ pub struct GateProgress {
     /// The time at which the last degradation of both the updated members and the control group ended. Earlier data is
     /// not measured.
     pub degraded_until: Millis,
-    /// The time from which background measurements count.
-    pub background_since: Millis,
+    /// The time at which the analysis of the run started or last restarted.
+    #[serde(default)]
+    pub measured_since: Millis,
     /// The time at which the rollback window ends, while it is open (rule 58).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window_ends_at: Option<Millis>,
@@ -407,7 +408,13 @@ impl Run {
 
     /// Builds the gate that `pipeline` specifies for one of the run's stages.
     pub(crate) fn build_gate(&self, pipeline: &Pipeline, index: usize) -> Option<Gate> {
-        Gate::of(pipeline.analysis_of(self.stage_at(index).measured_as()), &self.payload, self.gating.defaults.as_ref())
+        let analysis = pipeline.analysis_of(self.stage_at(index).measured_as());
+        Gate::of_analysis(analysis.unwrap_or(&Analysis::default()), self.gating.defaults.as_ref())
+    }
+
+    /// Returns whether the analysis of the current stage asks for plain timers.
+    pub(crate) fn is_timer_only(&self) -> bool {
+        self.pipeline.analysis_of(self.stage().measured_as()).is_some_and(|analysis| analysis.timer_only)
     }
 
     /// Returns the number of member failures in all stages.
@@ -577,7 +584,7 @@ mod tests {
             "failureRules": FailureRules::default(), "pipeline": {"stages": []}, "stages": [], "unreachableLimit": 7,
             "unreachablePeak": 8, "caughtUp": 0, "changedMembers": true, "paused": true, "onDrift": "Report",
             "abortedBy": "ann", "retry": false, "retrySince": 0, "skipsPreflight": true, "gateStartedAt": 9, "gateEndedAt": 10,
-            "cordonedPeak": 0, "degradedUntil": 11, "backgroundSince": 12, "failureMessage": "errors", "failureCause": "Gate",
+            "cordonedPeak": 0, "degradedUntil": 11, "measuredSince": 12, "failureMessage": "errors", "failureCause": "Gate",
         });
         let run: Run = serde_json::from_str(&record.to_string()).unwrap();
         assert_eq!((run.limits.unreachable, run.gating.started_at), (7, 9));

@@ -20,12 +20,14 @@ pub struct Stability {
     failures: Vec<Millis>,
     /// Whether the current period has been counted as a pod failure.
     is_counted: bool,
+    /// Whether a container keeps crashing, according to the latest report.
+    pub(crate) is_crash_looping: bool,
     /// Whether no pod is failing, according to the latest report.
     is_disrupted: bool,
     /// The time at which the last disruption of the current period turned into a failure.
     failing_since: Option<Millis>,
     /// The time at which the member had become healthy, if the current period has only been a disruption.
-    healthy_since: Option<Millis>,
+    pub(crate) healthy_since: Option<Millis>,
 }
 
 /// The reason that an unhealthy member fails if it does not recover.
@@ -51,13 +53,15 @@ impl Stability {
 
     /// Records a report that the member is unhealthy. Repeating a report changes nothing.
     pub(crate) fn record(&mut self, pods: Option<PodState>, now: Millis) {
-        let is_disrupted = matches!(pods, Some(PodState::Disrupted | PodState::Evicted));
+        let is_disrupted = matches!(pods, Some(PodState::Disrupted | PodState::Restarted | PodState::Evicted));
         if self.is_disrupted && !is_disrupted {
             self.failing_since = Some(now);
         }
         self.is_disrupted = is_disrupted;
         let expiry_millis = match pods {
-            Some(PodState::Crashing | PodState::Evicted) => CRASH_EXPIRY_MILLIS,
+            Some(PodState::CrashLooping | PodState::Crashing | PodState::Restarted | PodState::Evicted) => {
+                CRASH_EXPIRY_MILLIS
+            }
             Some(PodState::Unready) => UNREADY_EXPIRY_MILLIS,
             Some(PodState::Disrupted) | None => return,
         };

@@ -127,7 +127,7 @@ fn run_reads(run: &Run, key: &str) -> bool {
     let mut rates = run.gating.defaults.iter().map(|defaults| &defaults.success_rate);
     pipeline_reads(&run.pipeline, key)
         || payload_reads(&run.payload, key)
-        || rates.any(|rate| rate.good.reads_label(key) || rate.total.reads_label(key))
+        || rates.any(|rate| rate.queries.iter().any(|(good, total)| good.reads_label(key) || total.reads_label(key)))
 }
 
 fn pipeline_reads(Pipeline { stages, order, analysis, resolution: _ }: &Pipeline, key: &str) -> bool {

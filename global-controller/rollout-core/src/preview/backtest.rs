@@ -72,7 +72,7 @@ impl GateBacktest {
         };
         let entry = |name: &String| Some((name.clone(), as_reachable(inputs.members.get(name)?)));
         let inputs = minimal_inputs(members.iter().filter_map(entry).collect(), inputs);
-        // Only the pause itself is simulated, so the run has no other stage and no background analysis.
+        // Only the pause itself is simulated, so the run has no other stage.
         (run.stages, run.stage_index, run.pipeline) = (vec![run.stage().clone()], 0, Arc::default());
         let mut campaign = Campaign { wave_end, ..Campaign::new(run, members) };
         campaign.count_stages(&Map::new(), &inputs);
@@ -161,7 +161,7 @@ impl GateBacktest {
         self.simulate(started_at, |request, before| {
             requests.push(request.clone());
             // An inconclusive result never ends the pause early.
-            request.record_measurement(before, &Measurement::inconclusive(""))
+            Some(request.record_measurement(before, &Measurement::inconclusive("")))
         });
         requests
     }
@@ -170,7 +170,7 @@ impl GateBacktest {
     pub fn simulate(
         &self,
         started_at: Millis,
-        mut measure: impl FnMut(&MeasurementRequest, &Samples) -> Vec<(SampleKey, Sample)>,
+        mut measure: impl FnMut(&MeasurementRequest, &Samples) -> Option<(SampleKey, Sample)>,
     ) -> BacktestOutcome {
         let state = self.simulated_state(started_at);
         let ends_at = started_at + i64::from(self.pause_seconds()) * 1000;

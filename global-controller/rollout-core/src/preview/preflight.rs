@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use crds::{PlanResponse, PlannedStep};
 
+use super::running_version::RunningVersion;
+use crate::analysis::preflight::SERIES;
 use crate::analysis::warnings::{describe_preflight, gate_warnings};
 use crate::analysis::{Finding, MAX_COMPARED, Preflight, missing_source};
 use crate::common::format;
@@ -77,7 +79,15 @@ impl StagePreflight {
         };
         let can_run = |query: &crate::Query| !matches!(&query.target, crate::QueryTarget::Member(name) if !self.inputs.is_reachable(name));
         let requests = self.members.iter().take(self.queried).filter_map(|name| preflight.request(name));
-        requests.filter(|request| request.queries.iter().all(can_run)).collect()
+        requests
+            .chain(self.running_version().requests())
+            .filter(|request| request.queries.iter().all(can_run))
+            .collect()
+    }
+
+    fn running_version(&self) -> RunningVersion<'_> {
+        let members = self.members.get(..self.queried).unwrap_or(&self.members);
+        RunningVersion { run: &self.run, members, inputs: &self.inputs }
     }
 
     fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
@@ -94,6 +104,7 @@ impl StagePreflight {
             }
         }
         plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
+        plan.warnings.extend(self.running_version().warnings(samples));
         if self.members.len() > self.queried && !samples.is_empty() {
             plan.notes.push(format!(
                 "the preflight queried only the first {} clusters{}",
@@ -114,7 +125,9 @@ impl StagePreflight {
             Some((Finding::PlaceholderUnresolved, position(names.first()?)?, text))
         };
         let failed = |finding: Finding| {
-            let found = samples.iter().filter(|(_, sample)| Finding::of(sample.verdict) == Some(finding));
+            let found = samples
+                .iter()
+                .filter(|(key, sample)| key.metric == SERIES && Finding::of(sample.verdict) == Some(finding));
             let mut found: Vec<_> = found.filter_map(|(key, sample)| Some((key.member.as_deref()?, sample))).collect();
             found.sort_by_key(|(name, _)| position(name));
             let (names, (first, sample)): (Vec<&str>, _) =

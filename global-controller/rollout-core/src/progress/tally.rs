@@ -517,6 +517,9 @@ fn fails_at(
         MemberPhase::Unhealthy { .. } if run.is_finished() || record.ready_since.is_some() => return None,
         MemberPhase::Applying { .. } if run.is_finished() && run.phase != RunPhase::Succeeded => return None,
         MemberPhase::Applying { since } if outcome.is_some_and(is_terminal_failure) => return Some(since),
+        MemberPhase::Applying { since } | MemberPhase::Unhealthy { since } if record.stability.is_crash_looping => {
+            since
+        }
         _ if matches!(outcome, Some(ReportOutcome::ManualPodDeletion | ReportOutcome::ManagedByGitOps)) => return None,
         // The report that ends the wait for manual pod deletion has not been recorded yet.
         _ if record.awaits_pod_deletion && outcome.is_some() => return None,
@@ -550,6 +553,7 @@ fn unhealthy_until(since: Millis, record: &MemberRecord, rules: &FailureRules) -
 /// Describes why a member that was healthy has failed, as a phrase that follows "was": "unhealthy for 60s".
 pub(crate) fn describe_unhealthy(record: Option<&MemberRecord>, rules: &FailureRules) -> String {
     match record.map(|record| record.stability.instability()) {
+        _ if record.is_some_and(|record| record.stability.is_crash_looping) => "crashing repeatedly".to_owned(),
         Some(Instability::Flapping) => format!("unstable, with {MAX_POD_FAILURES} recent pod failures"),
         Some(Instability::Disrupted) => format!("disrupted for {}", format::duration(rules.progress_deadline_seconds)),
         _ => format!("unhealthy for {}", format::duration(rules.unhealthy_grace_period_seconds)),

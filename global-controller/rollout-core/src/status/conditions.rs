@@ -2,12 +2,15 @@
 //! states, and `Ready` is true when the rollout is done.
 
 use super::{ConditionSummary, StatusView};
-use crate::analysis::NO_REQUESTS_MESSAGE;
+use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::format;
 use crate::model::campaign::CampaignKind;
+use crate::model::stability::Instability;
+use crate::progress::crashes::find_recent_crash;
+use crate::progress::reports::member_problem;
 use crate::progress::tally::MemberCategory;
 use crate::status::waiting::select::degraded_after_success;
-use crate::{DesiredState, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
+use crate::{DesiredState, MemberPhase, MemberProblem, Rollout, Run, RunPhase, WaitingOn};
 
 /// The maximum number of excluded hooks that the `Accepted` condition names. Typical names then fit in its message.
 const MAX_LISTED_HOOKS: usize = 12;
@@ -30,7 +33,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
             waiting_condition("Accepted", true, waiting, view)
         }
         (DesiredState::Present { rollout }, _) => {
-            let unmeasured = (!rollout.can_be_measured()).then(|| NO_REQUESTS_MESSAGE.to_owned());
+            let unmeasured = rollout.describe_health_only().map(str::to_owned);
             let hooks = rollout.hooks.describe_excluded(MAX_LISTED_HOOKS).map(|text| format::capitalize(&text));
             let parts = ["Spec is valid".to_owned()]
                 .into_iter()
@@ -38,6 +41,7 @@ fn accepted_condition(view: &StatusView<'_>) -> ConditionSummary {
                 .chain(rollout.pipeline.resolution.warnings.iter().map(|text| format::capitalize(text)))
                 .chain(hooks)
                 .chain(unmeasured)
+                .chain(readiness_probe_warning(view.state().planned_members(), view.inputs()))
                 .chain(mutable_tag_warning(rollout));
             condition("Accepted", Some(true), "Valid", &parts.collect::<Vec<_>>().join(". "))
         }
@@ -155,6 +159,7 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
         return waiting_condition("Degraded", true, &degraded, view);
     }
     let (failed, drifted) = (view.failed_members(), &view.drifted_members);
+    let unhealthy = describe_failing_members(view, run);
     let (number, revision) = (run.number, run.revision.short());
     match run.phase {
         RunPhase::RollingBack | RunPhase::RolledBack if run.failure.reverted => {
@@ -197,8 +202,34 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             );
             condition("Degraded", Some(true), "MembersDrifted", &text)
         }
+        _ if !unhealthy.is_empty() => {
+            let text = format!(
+                "Workload unhealthy after run {number} succeeded: {}. To return to the previous revision, run: kubectl clusterrollout rollback {} --reason REASON",
+                format::list_bounded(&unhealthy, format::MAX_PROBLEMS),
+                view.name()
+            );
+            condition("Degraded", Some(true), "MemberUnhealthy", &text)
+        }
         _ => condition("Degraded", Some(false), "NotDegraded", &format!("No cluster has failed in run {number}")),
     }
+}
+
+/// Describes the members of a successful run that are no longer healthy or have just crashed. Scaling or a node drain
+/// counts only after the progress deadline.
+fn describe_failing_members(view: &StatusView<'_>, run: &Run) -> Vec<String> {
+    if run.phase != RunPhase::Succeeded {
+        return Vec::new();
+    }
+    let inputs = view.inputs();
+    let reachable = view.state().records_in(run).filter(|(name, _)| inputs.is_reachable(name));
+    let descriptions = reachable.filter_map(|(name, record)| {
+        let (_, report) = inputs.report(name)?;
+        let MemberPhase::Unhealthy { since } = record.phase else { return None };
+        let is_overdue = since + run.strategy.failure_rules.deadline_millis() <= inputs.now;
+        let is_failing = is_overdue || record.stability.instability() != Instability::Disrupted;
+        (is_failing && record.ready_since.is_none()).then(|| member_problem(name, Some(report)).format_with_report())
+    });
+    descriptions.chain(find_recent_crash(run, view.state(), inputs)).collect()
 }
 
 fn complete_condition(view: &StatusView<'_>) -> ConditionSummary {

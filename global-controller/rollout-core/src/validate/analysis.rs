@@ -9,6 +9,7 @@ use super::checks::check_provider;
 use crate::common::format;
 use crate::gate::comparison::COMPARISON_REQUIREMENT;
 use crate::gate::template::find_variable;
+use crate::model::placeholders::MAX_WORKLOADS;
 use crate::{
     Address, AlertRule, Analysis, AnalysisSchedule, Condition, FieldLimit, JsonSize, MAX_METRICS, Metric, MetricSource,
     QueryRanges, RateRule, Rule, SUCCESS_RATE, SUCCESS_RATE_DROP, Stage, Step, Template, WatchdogRule,
@@ -52,10 +53,17 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
         }
     }
     check_measured_from(path, analysis, problems);
-    let has_only_comparison = max_drop.is_some() && metrics.is_empty();
-    let message = "requires metrics when compare is set, because successRate is then measured only during pauses";
-    problems.require(!(schedule.background && has_only_comparison), &format!("{path}.background"), "true", message);
-    let alerts = alerts.as_ref().map(|alerts| check_alerts(path, alerts, problems));
+    let is_empty = success_rate.is_none()
+        && compare.is_none()
+        && metrics.is_empty()
+        && alerts.is_none()
+        && analysis.templates.is_empty();
+    let message = "must not be combined with templates, successRate, compare, metrics or alerts";
+    problems.require(!analysis.timer_only || is_empty, &format!("{path}.timerOnly"), "true", message);
+    let mut alerts = alerts.as_ref().map(|alerts| check_alerts(path, alerts, problems));
+    if let Some((alerts, rate)) = alerts.as_mut().zip(success_rate.as_ref()) {
+        alerts.namespaces.extend(rate.workloads.iter().map(|workload| workload.namespace.clone()));
+    }
     let from = analysis.from.unwrap_or_default();
     Analysis {
         source,
@@ -66,6 +74,7 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
         max_drop,
         metrics: parsed,
         alerts,
+        timer_only: analysis.timer_only,
         schedule,
         templates: (!analysis.templates.is_empty()).then(BTreeMap::new),
     }
@@ -73,6 +82,10 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
 
 /// Rejects queries whose ranges cannot produce evidence in time (rule 25).
 pub(super) fn check_ranges(path: &str, analysis: &Analysis, stage: &Stage, problems: &mut Problems) {
+    // A longer range extends a soak that the user did not choose.
+    if stage.has_default_soak {
+        return;
+    }
     let Some((pause, total)) = Step::pause_bounds(&stage.steps, stage.soak_seconds) else { return };
     for (field, query) in analysis.queries(path) {
         let metric = analysis.metrics.iter().find(|metric| metric.rule.templates() == [query]);
@@ -113,10 +126,6 @@ fn check_measured_from(path: &str, analysis: &crds::Analysis, problems: &mut Pro
     problems.require(analysis.prometheus.is_none(), &format!("{path}.prometheus"), source, message);
     let message = "must not be set with from: Member, because a comparison needs one Prometheus for both groups";
     problems.require(analysis.compare.is_none(), &format!("{path}.compare"), "NotYetUpdated", message);
-    let has_metrics = !analysis.metrics.is_empty() || !analysis.templates.is_empty();
-    let has_own_queries = analysis.success_rate.as_ref().map_or(has_metrics, |rate| rate.good.is_some());
-    let message = "requires successRate.good and successRate.total, or only metrics, because the default queries may use a label that the cluster's own Prometheus lacks";
-    problems.require(has_own_queries, &format!("{path}.from"), "Member", message);
 }
 
 fn source_or_address(prometheus: &crds::PrometheusRef) -> &str {
@@ -154,7 +163,7 @@ fn check_metric(
         value.map_or(default, |value| problems.check_number(&format!("{path}.{name}"), value, min, max))
     };
     let [interval, delay] = [metric.interval, metric.initial_delay].map(|duration| duration.map(|seconds| seconds.0));
-    let failure_limit = check("failureLimit", metric.failure_limit, (0, 1000), defaults.failure_limit);
+    let failure_limit = metric.failure_limit.map(|limit| check("failureLimit", Some(limit), (0, 1000), 0));
     let schedule = AnalysisSchedule {
         interval_seconds: check("interval", interval, (5, 3600), defaults.interval_seconds),
         initial_delay_seconds: check(
@@ -163,23 +172,23 @@ fn check_metric(
             (0, crds::MAX_DURATION_SECONDS),
             defaults.initial_delay_seconds,
         ),
-        failure_limit: if rule.runs_once() { 0 } else { failure_limit },
+        failure_limit: failure_limit.or(defaults.failure_limit),
         ..defaults
     };
-    Some(Metric { name: metric.name.clone(), rule, source: MetricSource::default(), schedule })
+    Some(Metric { name: metric.name.clone(), rule, workloads: Vec::new(), source: MetricSource::default(), schedule })
 }
 
 fn check_values_rule(field: &str, query: &str, text: &str, problems: &mut Problems) -> Option<Rule> {
     let query = check_query(&format!("{field}.query"), query, problems);
     let condition: Option<Condition> = parse(&format!("{field}.condition"), text, problems);
     let requires_empty_result = condition.as_ref().is_some_and(Condition::requires_empty_result);
-    let message = "can never be met because an empty result counts as no data; append \"or vector(0)\" to the query and compare value instead";
+    let message = "can never be met because an empty result counts as no data; count the series with a bool comparison, as in sum(up == bool 0), and compare value instead";
     problems.require(!requires_empty_result, &format!("{field}.condition"), text, message);
-    Some(Rule::Values { query: query?, condition: condition? })
+    Some(Rule::Values { query: query?.requiring_series(), condition: condition? })
 }
 
 fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -> AlertRule {
-    let crds::AlertGate { labels, cluster_label, watchdog } = alerts;
+    let crds::AlertGate { labels, namespaces, cluster_label, watchdog } = alerts;
     let field = |name: &str| format!("{path}.alerts.{name}");
     problems.check_count(&field("match"), labels.len(), 1..=MAX_MATCH_LABELS, "must have 1 to 16 labels");
     for (name, value) in labels {
@@ -204,22 +213,36 @@ fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -
         let silent_seconds = u32::try_from(*silent_seconds).unwrap_or_default();
         WatchdogRule { alertname: alertname.clone(), timeout_seconds: silent_seconds }
     });
-    AlertRule { labels: labels.clone(), cluster_label: cluster_label.clone(), watchdog }
+    AlertRule { labels: labels.clone(), namespaces: namespaces.clone(), cluster_label: cluster_label.clone(), watchdog }
 }
 
 fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> RateRule {
     let field = |name: &str| format!("{path}.successRate.{name}");
-    let crds::SuccessRate { minimum, good, total, min_requests, confidence } = rate;
+    let crds::SuccessRate { minimum, good, total, min_requests, convention, workloads } = rate;
+    problems.require(
+        convention.is_none() || good.is_none(),
+        &field("convention"),
+        "",
+        "must not be set with good and total",
+    );
+    problems.check_count(&field("workloads"), workloads.len(), 0..=MAX_WORKLOADS, "must have at most 32 workloads");
+    for workload in workloads {
+        problems.check_dns_label(&field("workloads.namespace"), &workload.namespace);
+        let is_name = workload.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
+        problems.require(is_name, &field("workloads.name"), &workload.name, "must be the name of an object");
+    }
     let message = "good and total must be set together; omit both to use the controller's default queries";
     problems.require(good.is_some() == total.is_some(), &field("good"), good.as_deref().unwrap_or(""), message);
     let mut query =
         |name: &str, text: &Option<String>| text.as_ref().and_then(|text| check_query(&field(name), text, problems));
     let queries = query("good", good).zip(query("total", total));
+    let is_used = workloads.is_empty() || queries.as_ref().is_none_or(|(_, total)| total.selects_workload());
+    problems.require(is_used, &field("workloads"), "", "has no effect unless the queries use {{workload}} or {{pods}}");
     if let Some(requests) = *min_requests {
         problems.check_range(&field("minRequests"), requests, 1, 1_000_000_000);
     }
     let min_requests = min_requests.and_then(|requests| u32::try_from(requests).ok());
-    RateRule { minimum: *minimum, queries, min_requests, confidence: *confidence }
+    RateRule { minimum: *minimum, queries, min_requests, convention: *convention, workloads: workloads.clone() }
 }
 
 fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems) -> AnalysisSchedule {
@@ -235,7 +258,7 @@ fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems
             0,
             crds::MAX_DURATION_SECONDS,
         ),
-        failure_limit: check_number("failureLimit", analysis.failure_limit.unwrap_or_default(), 0, 1000),
+        failure_limit: analysis.failure_limit.map(|limit| check_number("failureLimit", limit, 0, 1000)),
         min_samples: check_number("minSamples", analysis.min_samples.unwrap_or(defaults.min_samples.into()), 1, 1000),
         on_no_data: analysis.on_no_data.unwrap_or_default(),
         max_pause_seconds: check_number(
@@ -244,7 +267,6 @@ fn check_schedule(path: &str, analysis: &crds::Analysis, problems: &mut Problems
             0,
             crds::MAX_DURATION_SECONDS,
         ),
-        background: analysis.background.unwrap_or_default(),
     }
 }
 

@@ -78,14 +78,8 @@ fn check_job(field: &str, job: &JobMetric, problems: &mut Problems) -> JobCheck 
 /// Rejects checks that could never run. A namespace with a placeholder is checked when it is resolved.
 pub(super) fn check_placement(pipeline: &Pipeline, payload: &Payload, problems: &mut Problems) {
     for (path, analysis) in pipeline.analyses() {
-        let mut stages = pipeline.stages.iter().filter(|stage| {
-            pipeline.analysis_of(&stage.name).is_some_and(|used| used.parts().any(|part| part == analysis))
-        });
-        let has_pause = stages.any(|stage| stage.longest_pause() > 0);
         for (name, check) in analysis.checks() {
             let field = format!("{path}.metrics[{name}]");
-            let message = "would never run; add a pause or a soak to a stage that uses this analysis";
-            problems.require(has_pause || !check.runs_once(), &field, &check.describe(), message);
             let Some(namespace) = check.namespace() else { continue };
             let is_on_hub =
                 matches!(&payload.content, crds::Content::Fields(fields) if fields.location == crds::Location::Hub);

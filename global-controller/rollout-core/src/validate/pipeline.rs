@@ -12,6 +12,8 @@ use crate::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, TemplateReferences, W
 const MAX_STAGES: usize = 16;
 /// The maximum number of explicit steps in a stage.
 const MAX_STEPS: usize = 32;
+/// The soak of a stage that has an analysis and no pause: two measurements at the default interval.
+const DEFAULT_SOAK_SECONDS: u32 = 60;
 
 /// Where a strategy comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,6 +49,7 @@ pub(super) fn check_pipeline(
         optional: true,
         steps: Vec::new(),
         soak_seconds: 0,
+        has_default_soak: false,
         max_concurrency: strategy.max_concurrency,
         max_failures: strategy.max_failures,
         analysis: None,
@@ -70,6 +73,12 @@ pub(super) fn check_pipeline(
     if let Some(analysis) = &analysis {
         for stage in stages.iter().filter(|stage| stage.analysis.is_none()) {
             check_ranges("spec.analysis", analysis, stage, problems);
+        }
+    }
+    for stage in stages.iter_mut().filter(|stage| stage.longest_pause() == 0) {
+        if stage.analysis.as_ref().or(analysis.as_ref()).is_some_and(|analysis| !analysis.timer_only) {
+            stage.soak_seconds = DEFAULT_SOAK_SECONDS;
+            stage.has_default_soak = true;
         }
     }
     (Pipeline { stages, order: strategy.order.clone(), analysis, resolution: references.unresolved() }, references)
@@ -123,14 +132,13 @@ fn check_stage(path: &str, spec: &crds::Stage, defaults: &Stage, problems: &mut 
         selector: spec.cluster_selector.clone(),
         optional: spec.optional,
         soak_seconds: check_soak(&field("soak"), spec.soak.map(|soak| soak.0), &steps, problems),
+        has_default_soak: false,
         steps,
         max_concurrency: spec.max_concurrency.unwrap_or(defaults.max_concurrency),
         max_failures: spec.max_failures.unwrap_or(defaults.max_failures),
         analysis: spec.analysis.as_ref().map(|analysis| check_analysis(&field("analysis"), analysis, problems)),
     };
     if let Some(analysis) = &stage.analysis {
-        let message = "must be set unless a step has a pause, because the stage's analysis is measured during it";
-        problems.require(stage.longest_pause() > 0, &field("soak"), "0", message);
         check_ranges(&field("analysis"), analysis, &stage, problems);
     }
     stage

@@ -366,6 +366,7 @@ fn parse_template(
         .map_err(|error| problems.require(false, path, "", &format!("cannot be parsed: {error}")))
         .ok()?;
     problems.require(!spec.analysis.contains_key("templates"), path, "templates", "must not reference other templates");
+    problems.require(!spec.analysis.contains_key("timerOnly"), path, "timerOnly", "must not be set in a template");
     Some(spec)
 }
 
@@ -379,7 +380,7 @@ fn override_schedule(template: &mut crds::Analysis, settings: &crds::Analysis) {
         min_samples,
         on_no_data,
         max_pause,
-        background,
+        timer_only: _,
         prometheus: _,
         from: _,
         query_language: _,
@@ -396,7 +397,6 @@ fn override_schedule(template: &mut crds::Analysis, settings: &crds::Analysis) {
     template.min_samples = min_samples.or(template.min_samples);
     template.on_no_data = on_no_data.or(template.on_no_data);
     template.max_pause = max_pause.or(template.max_pause);
-    template.background = background.or(template.background);
     for metric in &mut template.metrics {
         metric.interval.take_if(|_| interval.is_some());
         metric.initial_delay.take_if(|_| initial_delay.is_some());

@@ -138,10 +138,10 @@ fn analysis() -> impl Strategy<Value = Option<String>> {
         None,
         Some("{interval: 10}"),
         Some("{interval: 10, failureLimit: 1, onNoData: Rollback}"),
-        Some("{interval: 20, maxPause: 120, successRate: {confidence: '95%'}}"),
+        Some("{interval: 20, maxPause: 120, successRate: {convention: Istio}}"),
         Some("{interval: 15, metrics: [{name: errors, query: 'sum(errors)', condition: 'value < 1'}]}"),
-        Some("{interval: 10, failureLimit: 2, background: true}"),
-        Some("{from: Member, interval: 10, successRate: {good: good, total: total}, background: true}"),
+        Some("{interval: 10, failureLimit: 2}"),
+        Some("{from: Member, interval: 10, successRate: {good: good, total: total}}"),
         Some("{prometheus: {source: absent}}"),
     ])
 }

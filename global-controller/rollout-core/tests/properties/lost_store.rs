@@ -65,7 +65,7 @@ fn spec() -> impl Strategy<Value = Spec> {
                 spec.max_unreachable = max_unreachable;
                 spec.rollback = rollback;
                 // No Prometheus is configured.
-                spec.stages = stages.map(|stages| stages.replace(", analysis: {interval: 10s, background: true}", ""));
+                spec.stages = stages.map(|stages| stages.replace(", analysis: {interval: 10s}", ""));
                 spec.queue = queue;
             })
         },

@@ -83,8 +83,6 @@ fn unrelated_alerts_are_ignored() {
     for (number, labels) in others.iter().enumerate() {
         sim.fire_alert(&number.to_string(), labels, 0);
     }
-    // This alert started before the run, which may be the fix for it.
-    sim.fire_alert("old", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 11);
     sim.run_for(50);
     assert_eq!(sim.reason(), "done", "the alert on m3 started before its assignment");
 }
@@ -246,5 +244,43 @@ fn rule_25_placeholder_in_an_alert_matcher_is_invalid() {
         ["{match: {cluster: '{{cluster}}'}}", "{match: {team: '${TEAM}'}}", "{match: {a: b}, clusterLabel: $label}"]
     {
         assert!(fixture(alerts).rollout().is_err(), "{alerts}");
+    }
+}
+
+#[test]
+fn rule_29_alert_about_another_namespace_or_rollout_counts_only_if_included() {
+    for (rule, label, reason) in [
+        ("{match: {severity: critical}}", ("namespace", "store"), "done"),
+        ("{match: {severity: critical}}", ("rollout", "other"), "done"),
+        ("{match: {severity: critical}}", ("namespace", "shop"), "Quarantined"),
+        ("{match: {severity: critical}}", ("namespace", "through-flux"), "Quarantined"),
+        ("{match: {severity: critical}, namespaces: ['*']}", ("namespace", "store"), "Quarantined"),
+        ("{match: {namespace: store}}", ("namespace", "store"), "Quarantined"),
+        ("{match: {rollout: other}}", ("rollout", "other"), "Quarantined"),
+    ] {
+        let mut sim = fixture(rule);
+        sim.agents.get_mut("m1").unwrap().target_namespaces = vec!["through-flux".to_owned()];
+        sim.run_for(10);
+        sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1"), label], 0);
+        sim.fire_alert(&format!("{LOST_ALERTS_PREFIX}1"), &[("namespace", "store")], 0);
+        sim.run_for(50);
+        assert_eq!(sim.reason(), reason, "{rule} {label:?}");
+    }
+}
+
+#[test]
+fn rule_29_older_alert_holds_until_it_resolves_or_the_run_is_expedited() {
+    for is_expedited in [false, true] {
+        let mut sim = fixture("{match: {severity: critical}}");
+        sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 100);
+        sim.run_for(90);
+        sim.assert_fleet("GateInconclusive", "v2 v2 v1 v1");
+        if is_expedited {
+            sim.apply_action(ActionKind::Expedite, "v2");
+        } else {
+            sim.resolve_alert("1");
+        }
+        sim.run_for(90);
+        sim.assert_fleet("done", "v2 v2 v2 v2");
     }
 }

@@ -57,7 +57,7 @@ fn operations(sim: &mut Simulation, seconds: i64) -> Vec<CheckOperation> {
 
 #[test]
 fn rule_67_pause_waits_for_every_job_and_starts_each_once() {
-    let mut sim = with_job("background: true, minSamples: 3, interval: 5");
+    let mut sim = with_job("minSamples: 3, interval: 5");
     assert_eq!(operations(&mut sim, 40), [Start, Poll]);
     assert_eq!(sim.reason(), "Measurement");
     assert!(sim.message().contains("metric smoke is running on cluster m1"), "{}", sim.message());
@@ -164,8 +164,10 @@ fn rule_67_job_cannot_leave_the_namespaces_of_the_payload() {
 }
 
 #[test]
-fn job_without_a_pause_is_invalid() {
-    assert!(canaries(0, &format!("{{metrics: [{JOB}]}}")).rollout().is_err());
+fn job_without_a_pause_runs_in_the_default_soak() {
+    let mut sim = canaries(0, &format!("{{metrics: [{JOB}]}}"));
+    sim.settle();
+    assert_eq!((sim.reason(), sim.due_measurements().requests.len()), ("Soak", 4));
 }
 
 #[test]
@@ -180,10 +182,7 @@ fn rule_23_initial_delay_outlasts_a_shorter_pause() {
 fn rule_23_errors_during_the_initial_delay_do_not_count() {
     for compare in ["", "compare: {with: NotYetUpdated, maxDrop: 1%}"] {
         for (later_failure_rate, phase) in [(0.0, Phase::Succeeded), (0.1, Phase::RolledBack)] {
-            let mut sim = canaries(
-                60,
-                &format!("{{initialDelay: 30, interval: 10, background: {}, {compare}}}", compare.is_empty()),
-            );
+            let mut sim = canaries(60, &format!("{{initialDelay: 30, interval: 10, {compare}}}"));
             sim.start_traffic(&["m3", "m4"], 100.0, 0.0);
             sim.start_traffic(&["m1", "m2"], 100.0, 0.5);
             sim.run_for(30);
@@ -201,7 +200,7 @@ fn rule_23_metric_overrides_the_schedule_of_the_analysis() {
     let mut sim = canaries(60, &format!("{{successRate: {{}}, metrics: [{metric}]}}"));
     sim.stub_metric("load", None, single_value(2.0));
     sim.run_for(134);
-    assert_eq!(sim.reason(), "GateInconclusive");
+    assert_eq!(sim.reason(), "Measurement");
     sim.run_for(1);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }
@@ -250,6 +249,6 @@ fn rule_59_rollback_window_of_an_expedited_run_outlasts_the_initial_delay() {
     sim.stub_metric("load", None, single_value(2.0));
     sim.settle();
     sim.submit_action(ActionKind::Expedite);
-    sim.run_for(100);
+    sim.run_for(170);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }

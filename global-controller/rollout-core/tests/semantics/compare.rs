@@ -309,8 +309,11 @@ fn incomparable_queries_fail_validation_or_hold_the_run() {
         assert_eq!(fields, if rejected { vec!["spec.analysis.successRate.good"] } else { vec![] }, "{good}");
     }
     let mut sim = with_control_group();
-    sim.gates.success_rate.good =
+    sim.gates.success_rate.queries.as_mut().unwrap().0 =
         "good{cluster=\"{{cluster}}\",revision=\"{{revision}}\"}[{{window}}]".parse().unwrap();
+    for member in ["m1", "m2"] {
+        sim.stub_metric("success-rate", Some(member), crate::simulation::metrics::of_thousand(1000.0));
+    }
     sim.run_for(130);
     assert_eq!(sim.reason(), "GateInconclusive");
     assert!(sim.message().contains("good and total must use {{window}} and either {{cluster}}"), "{}", sim.message());

@@ -95,11 +95,63 @@ fn rule_28_disruption_holds_the_gate_and_keeps_its_window() {
     sim.decide();
     assert_eq!((sim.reason(), sim.applied_members().len()), ("MemberDisrupted", 2));
     report(&mut sim, HEALTHY);
+    sim.advance(10);
     let requests = sim.due_measurements().requests;
     let request = requests.iter().find(|request| request.key.member.as_deref() == Some("m1")).unwrap();
-    assert_eq!(request.window_seconds, 325);
+    assert_eq!(request.window_seconds, 335);
     sim.run_for(10);
     assert_eq!(sim.applied_members().len(), 2, "the missed measurements are still required");
     sim.run_for(120);
     assert_eq!(sim.phase(), Phase::Succeeded);
+}
+
+#[test]
+fn rule_28_crash_loop_fails_at_once_before_and_after_the_member_was_healthy() {
+    let mut applying = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
+    applying.observe_and_assign(&["m1"]);
+    applying.advance(60);
+    for sim in [&mut applying, &mut in_long_pause()] {
+        assert_fails_at_end(sim, &[(pods(PodState::CrashLooping), 0)], "was crashing repeatedly");
+    }
+}
+
+#[test]
+fn rule_28_recent_crash_delays_a_step_unless_it_is_routine_for_the_fleet() {
+    for (members, crashes, reason) in [(2, 1, "Measurement"), (20, 1, "done"), (20, 2, "Measurement")] {
+        let mut sim = Simulation::with_fleet(members, crate::simulation::Spec::selecting("[{setWeight: 100}]"));
+        sim.agents.get_mut("m01").unwrap().recent_crash = Some(crashes);
+        sim.settle();
+        assert_eq!(sim.reason(), reason);
+        sim.agents.get_mut("m01").unwrap().recent_crash = None;
+        sim.send_report("m01", ReportOutcome::Healthy);
+        sim.settle();
+        assert_eq!(sim.reason(), "done");
+    }
+}
+
+#[test]
+fn rule_28_disrupted_member_is_still_measured() {
+    let mut sim = canaries(60, "");
+    sim.settle();
+    sim.degrade("m1");
+    report(&mut sim, pods(Disrupted));
+    sim.advance(30);
+    sim.measure();
+    sim.decide();
+    assert_eq!(sim.phase(), Phase::RollingBack);
+}
+
+#[test]
+fn rule_28_crash_loop_after_success_rolls_back_in_the_window_and_degrades_after_it() {
+    for (seconds, phase) in [(60, Phase::RollingBack), (7200, Phase::Succeeded)] {
+        let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
+        sim.edit(|spec| spec.rollback = Some("{window: 1h}".to_owned()));
+        sim.settle();
+        sim.advance(seconds);
+        report(&mut sim, pods(Disrupted));
+        assert_eq!(sim.condition("Degraded").status, Some(false));
+        sim.agents.get_mut("m1").unwrap().recent_crash = Some(3);
+        report(&mut sim, pods(PodState::CrashLooping));
+        assert_eq!((sim.phase(), sim.condition("Degraded").status), (phase, Some(true)));
+    }
 }

@@ -17,7 +17,7 @@ fn succeeded(rollback: &str) -> Simulation {
     sim.set_analysis("{interval: 10, successRate: {}, alerts: {match: {alertname: Leak}}}");
     sim.run_to_completion();
     sim.edit(|spec| (spec.image, spec.rollback) = (Some("v3".to_owned()), Some(rollback.to_owned())));
-    sim.run_for(30);
+    sim.run_for(90);
     sim.assert_fleet("done", "v3 v3");
     sim
 }
@@ -171,13 +171,13 @@ fn rule_58_stage_is_measured_with_its_own_queries_failure_limit_and_range() {
     let mut sim = staged("dev1 eu1", &[("dev", own), ("eu", "")]);
     sim.set_analysis("{interval: 10}");
     sim.edit(|spec| spec.rollback = Some("{window: 24h}".to_owned()));
-    assert_eq!(events(&sim.run_for(120), "RollbackWindowStarted").len(), 1);
+    assert_eq!(events(&sim.run_for(180), "RollbackWindowStarted").len(), 1);
     sim.advance(5 * 3600);
     let requests = sim.due_measurements().requests;
     let queries: Vec<_> = requests.iter().map(|request| request.queries[0].text.as_str()).collect();
-    assert_eq!(queries, ["lag{c=\"dev1\"}[120s]", "good{cluster=\"eu1\"}[60s]"]);
+    assert_eq!(queries, ["lag{c=\"dev1\"}[120s]", "good{cluster=\"eu1\"}[120s]"]);
     sim.stub_metric("lag", Some("dev1"), single_value(5.0));
-    sim.run_for(10);
+    sim.run_for(9);
     sim.assert_fleet("done", "v2 v2");
     sim.run_for(1);
     sim.assert_fleet("Quarantined", "v1 v1");
@@ -221,6 +221,7 @@ fn rule_58_only_a_user_uninstalls_the_first_revision_of_manifests() {
     sim.edit(|spec| spec.rollback = Some(WINDOW.to_owned()));
     let mut release_and_alert = |name: &str| {
         sim.edit(|spec| spec.manifests = Some(manifests(name)));
+        sim.received_alerts = rollout_core::ReceivedAlerts::new();
         sim.run_for(31);
         assert_eq!(sim.reason(), "done");
         sim.fire_alert(name, &[("alertname", "Leak"), ("cluster", "dev1")], 0);

@@ -555,17 +555,15 @@ fn rule_29_irreversible_change_waits_for_a_user_before_the_second_member() {
     assert!(sim.outcome_of(&resumed).starts_with("Applied"), "{}", sim.outcome_of(&resumed));
 }
 
-/// A `ConfigMap` serves no requests, so there is no success rate to measure.
 #[test]
-fn rule_26_pause_is_a_timer_if_nothing_serves_requests() {
+fn rule_26_pause_is_a_timer_only_on_request() {
     let mut sim = fleet(2, &[config("a")]);
     sim.gates.when_unconfigured = GateMode::Hold;
     sim.run_to_completion();
-    assert_eq!(sim.phase(), Phase::Succeeded, "{}", sim.message());
-    let mut sim = fleet(2, &[config("a"), deployment("v2")]);
-    sim.gates.when_unconfigured = GateMode::Hold;
-    sim.run_to_completion();
     assert_eq!((sim.phase(), sim.reason()), (Phase::Holding, "GateUnconfigured"));
+    sim.set_analysis("{timerOnly: true}");
+    sim.run_to_completion();
+    assert_eq!(sim.phase(), Phase::Succeeded, "{}", sim.message());
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn rule_24_alert_gate_is_no_data_if_all_members_are_scaled_to_zero() {
 
 #[test]
 fn rule_19_members_scaled_to_zero_are_healthy_without_a_gate() {
-    let mut sim = canaries(60, "{}");
+    let mut sim = canaries(60, "");
     sim.edit(|spec| "[{setWeight: 50}]".clone_into(&mut spec.steps));
     for member in ["m1", "m2", "m3", "m4"] {
         scale(&mut sim, member, 0);

@@ -226,7 +226,7 @@ fn rule_05_run_that_changes_no_member_ends_with_nothing_to_do() {
 
 #[test]
 fn rule_05_image_without_digest_is_reported() {
-    let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 50}]");
+    let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 50, pause: 60}]");
     let accepted = |sim: &Simulation| sim.condition("Accepted").message;
     assert!(accepted(&sim).contains("shop:v2 has no digest"), "{}", accepted(&sim));
     sim.edit(|spec| spec.image = Some(format!("v2@sha256:{}", "a".repeat(64))));

@@ -94,7 +94,7 @@ fn plan_of_a_run_in_progress_starts_from_the_first_step() {
 fn rule_09_plan_notes_a_step_without_pause() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50}]");
     let notes = plan_of(&sim).notes.join("\n");
-    assert!(notes.contains("step 1 has no pause: it checks only health, not metrics"), "{notes}");
+    assert!(notes.contains("step 1 has no pause: it waits only for health, not for metrics"), "{notes}");
     sim.edit(|spec| spec.paused = true);
     sim.set_reachability("m1", Reachability::Unreachable);
     sim.cordon("m2", true);
@@ -141,7 +141,7 @@ fn back_test_matches_a_real_pause_on_the_same_results() {
     let error = QueryResult::Failed("no answer in time".to_owned());
     let cases = [
         (of_thousand(1000.0), Verdict::Pass),
-        (of_thousand(994.0), Verdict::Fail),
+        (of_thousand(940.0), Verdict::Fail),
         (no_series(), Verdict::NoData),
         (vec![error.clone(), error], Verdict::Inconclusive),
     ];
@@ -166,7 +166,7 @@ fn back_test_matches_a_real_pause_on_the_same_results() {
 
 #[test]
 fn rule_23_back_test_tolerates_failures_within_the_limit() {
-    let sim = canaries(60, "{interval: 10, failureLimit: 1}");
+    let sim = canaries(300, "{interval: 10, failureLimit: 1}");
     let gate = only_gate(&sim);
     let back_test = |bad: usize| {
         let mut queried = 0;

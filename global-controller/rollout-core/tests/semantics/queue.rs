@@ -9,9 +9,9 @@ use crate::simulation::{Simulation, events};
 
 /// Returns a rollout with `onNewRevision: Queue` whose run of v2 soaks in `dev`. The stage `eu` has these fields.
 fn soaking(fields: &str) -> Simulation {
-    let mut sim = staged("dev1 eu1", &[("dev", "soak: 30"), ("eu", fields)]);
+    let mut sim = staged("dev1 eu1", &[("dev", "soak: 30, analysis: {interval: 10}"), ("eu", fields)]);
     sim.edit(|spec| spec.queue = true);
-    sim.set_analysis("{interval: 10}");
+    sim.gates = crate::simulation::metrics::configured();
     sim.settle();
     sim
 }
@@ -55,7 +55,7 @@ fn rule_56_run_keeps_its_strategy_and_analysis() {
     sim.assert_fleet("Soak", "v2 v1");
     sim.degrade("dev1");
     sim.run_for(10);
-    sim.assert_fleet("done", "v3 v3");
+    sim.assert_fleet("Soak", "v3 v1");
     assert_eq!(sim.status.quarantined_revisions, [sim.revision_of("v2")]);
 }
 

@@ -13,7 +13,7 @@ use crate::simulation::stages::{APPROVAL, staged};
 use crate::simulation::{Simulation, Spec};
 
 const METRIC: &str = "policy.prod.slo.errors";
-const QUERY: &str = r#"metrics: [{name: errors, query: 'errors{cluster="{{cluster}}",ns="{{namespace}}"}', condition: 'value < {{args.max}}'}]"#;
+const QUERY: &str = r#"metrics: [{name: errors, failureLimit: 0, query: 'errors{cluster="{{cluster}}",ns="{{namespace}}"}', condition: 'value < {{args.max}}'}]"#;
 const JOB: &str = "metrics: [{name: errors, job: {spec: {template: {spec: {containers: [{name: test}]}}}}}]";
 const ALERTS: &str = "alerts: {match: {severity: page}}";
 const DAY: i64 = 86_400;
@@ -134,7 +134,7 @@ fn rule_76_analysis_runs_alongside_a_pause() {
 fn rule_76_same_names_and_schedule_overrides_have_no_effect() {
     let mut sim = evasive();
     sim.templates = templates(QUERY);
-    sim.set_analysis("{templates: [{templateName: slo}], args: [{name: max, value: '99'}], failureLimit: 1000, initialDelay: 1h, onNoData: Hold, background: true, prometheus: {source: other}, metrics: [{name: errors, query: up, condition: value < 9}]}");
+    sim.set_analysis("{templates: [{templateName: slo}], args: [{name: max, value: '99'}], failureLimit: 1000, initialDelay: 1h, onNoData: Hold, prometheus: {source: other}, metrics: [{name: errors, query: up, condition: value < 9}]}");
     let mut silent = sim.clone();
     fail(&mut sim);
     after(&mut sim, 10, "Quarantined", "v1 v1 v1");
@@ -218,7 +218,7 @@ fn rule_76_pruning_the_history_rolls_back() {
 fn rule_76_halted_run_is_still_measured() {
     let mut sim = evasive();
     sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
-    sim.set_analysis("{background: true, interval: 5}");
+    sim.set_analysis("{interval: 5}");
     sim.degrade("dev1");
     after(&mut sim, 15, "MaxFailuresExceeded", "v1 v2 v2");
     fail(&mut sim);
@@ -420,7 +420,7 @@ fn rule_76_policy_changes_apply_during_a_run() {
     after(&mut sim, 34, WAITING, "v2 v2 v2");
     sim.set_policies([requiring(&QUERY.replace("ns=", "namespace="))]);
     after(&mut sim, 15, WAITING, "v2 v2 v2");
-    sim.set_policies([Policy { problem: Some(*resolve(ANALYSIS, "from: Member").unwrap_err()), ..policy("prod") }]);
+    sim.set_policies([Policy { problem: Some(*resolve(ANALYSIS, "timerOnly: true").unwrap_err()), ..policy("prod") }]);
     after(&mut sim, 40, HELD, "v2 v2 v2");
     sim.set_policies([]);
     after(&mut sim, 0, "done", "v2 v2 v2");
@@ -562,7 +562,7 @@ fn rule_77_alert_from_before_the_delivery_does_not_fail_the_required_analysis() 
     sim.assert_fleet("Frozen", "v1");
     sim.set_policies([requiring(ALERTS)]);
     sim.run_for(40);
-    sim.assert_fleet("done", "v2");
+    sim.assert_fleet(HELD, "v2");
 }
 
 #[test]

@@ -97,14 +97,14 @@ fn rule_54_health_and_reachability_cover_earlier_stages() {
 }
 
 #[test]
-fn rule_54_stage_analysis_replaces_that_of_the_spec_and_needs_a_pause() {
+fn rule_54_stage_analysis_replaces_that_of_the_spec() {
     let own = "analysis: {interval: 10s, metrics: [{name: lag, query: lag, condition: value < 1}]}";
     let mut sim = staged("dev1 eu1", &[("dev", own)]);
-    assert_eq!(sim.rollout().unwrap_err()[0].field, "spec.rolloutStrategy.stages[0].soak");
+    assert_eq!(sim.rollout().unwrap().pipeline.stages[0].soak_seconds, 60);
     sim.set_stages(&[("dev", &format!("{SOAK}, {own}")), ("eu", SOAK)]);
     sim.set_analysis("{interval: 10}");
     let mut lagging = sim.clone();
-    lagging.stub_metric("lag", None, single_value(5.0));
+    lagging.stub_metric("dev.lag", None, single_value(5.0));
     lagging.run_for(30);
     lagging.assert_fleet("Quarantined", "v1 v1");
     sim.degrade("dev1");
@@ -116,10 +116,10 @@ fn rule_54_stage_analysis_replaces_that_of_the_spec_and_needs_a_pause() {
 }
 
 #[test]
-fn rule_54_earlier_stages_are_measured_only_by_background_analysis_and_alerts() {
+fn rule_54_earlier_stages_are_still_measured() {
     for (analysis, reason, tags) in [
-        ("{interval: 10}", "done", "v2 v2"),
-        ("{interval: 10, background: true}", "Quarantined", "v1 v1"),
+        ("{timerOnly: true}", "done", "v2 v2"),
+        ("{interval: 10}", "Quarantined", "v1 v1"),
         ("{alerts: {match: {alertname: Leak}}}", "Quarantined", "v1 v1"),
     ] {
         let mut sim = staged("dev1 eu1", &[("dev", &format!("{SOAK}, analysis: {analysis}")), ("eu", SOAK)]);
@@ -135,12 +135,12 @@ fn rule_54_earlier_stages_are_measured_only_by_background_analysis_and_alerts() 
 
 #[test]
 fn rule_54_control_group_comes_from_the_current_stage() {
-    let mut sim = staged("dev1 eu1 eu2 us1", &[("dev", ""), ("eu", HALF)]);
+    let mut sim = staged("dev1 eu1 eu2 us1", &[("dev", "soak: 60"), ("eu", HALF)]);
     sim.set_analysis("{interval: 10, compare: {with: NotYetUpdated, maxDrop: '0.3%'}}");
-    sim.settle();
+    sim.run_for(60);
     sim.advance(10);
     let requests = sim.due_measurements().requests;
-    let comparison = requests.iter().find(|request| request.key.metric == "success-rate-drop").unwrap();
+    let comparison = requests.iter().find(|request| request.key.metric == "eu.success-rate-drop").unwrap();
     let is_queried = |member: &str| comparison.queries.iter().any(|query| query.text.contains(member));
     assert_eq!(["dev1", "eu1", "eu2", "us1"].map(is_queried), [false, true, true, false]);
 }
@@ -335,7 +335,9 @@ fn rule_55_renamed_stage_keeps_its_analysis() {
     sim.run_for(5);
     sim.assert_fleet("Soak", "v2 v1");
     sim.set_stages(&[("dev-new", fields)]);
-    sim.stub_metric("lag", None, single_value(5.0));
+    for series in ["dev.lag", "dev-new.lag"] {
+        sim.stub_metric(series, None, single_value(5.0));
+    }
     sim.run_to_completion();
     sim.assert_fleet("Quarantined", "v1 v1");
 }

@@ -24,7 +24,7 @@ impl Simulation {
     /// Applies the template `slo`, which queries `series` for the argument `service`.
     pub(crate) fn apply_slo(&mut self, series: &str) {
         let fields = "args: [{name: service}, {name: max, value: '0.5'}], interval: 10, metrics: \
-                      [{name: errors, query: 'SERIES{s=\"{{ args.service }}\"}', condition: 'value < {{args.max}}'}]";
+                      [{name: errors, failureLimit: 0, query: 'SERIES{s=\"{{ args.service }}\"}', condition: 'value < {{args.max}}'}]";
         self.apply_template("slo", &fields.replace("SERIES", series));
     }
 }
@@ -61,7 +61,8 @@ fn rule_70_templates_keep_their_settings_unless_the_rollout_overrides_them() {
         sim.apply_template("b", "args: [{name: i, value: 20s}], interval: '{{args.i}}', successRate: {}");
         sim.settle();
         let metrics = gate(&sim).metrics.iter().map(|rollout_core::Metric { name, source, schedule, .. }| {
-            let numbers = [schedule.interval_seconds, schedule.initial_delay_seconds, schedule.failure_limit];
+            let numbers =
+                [schedule.interval_seconds, schedule.initial_delay_seconds, schedule.failure_limit.unwrap_or_default()];
             format!("{name} {} {numbers:?}", source.name.as_deref().unwrap_or("member"))
         });
         metrics.collect::<Vec<_>>()
@@ -77,11 +78,11 @@ fn rule_70_templates_keep_their_settings_unless_the_rollout_overrides_them() {
 }
 
 #[test]
-fn rule_70_alerts_and_background_metrics_of_each_template_fail_the_run() {
+fn rule_70_alerts_and_metrics_of_each_template_fail_the_run() {
     for alert in [Some("own"), Some("shared"), None] {
         let mut sim = canaries(0, &format!("{{{SLO}, alerts: {{match: {{team: own}}}}}}"));
         sim.edit(|spec| spec.steps = "[{setWeight: 50, approval: Required}]".to_owned());
-        sim.apply_template("slo", "background: true, successRate: {}, alerts: {match: {team: shared}}");
+        sim.apply_template("slo", "successRate: {}, alerts: {match: {team: shared}}");
         sim.run_for(10);
         sim.assert_fleet("Approval", "v2 v2 v1 v1");
         match alert {

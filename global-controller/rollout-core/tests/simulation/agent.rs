@@ -30,6 +30,10 @@ pub struct Agent {
     pub partial: bool,
     /// The state of the pods that the agent reports while the workload is unhealthy.
     pub pod_state: Option<crds::PodState>,
+    /// The number of recent crashes that the agent reports.
+    pub recent_crash: Option<i32>,
+    /// The namespaces that Argo CD or Flux deploys to.
+    pub target_namespaces: Vec<String>,
     /// Whether every payload applied to this member stays unhealthy.
     pub never_healthy: bool,
     /// The cause that the agent reports while the workload is unhealthy.
@@ -60,6 +64,8 @@ impl Default for Agent {
             desired: 2,
             partial: false,
             pod_state: None,
+            recent_crash: None,
+            target_namespaces: Vec::new(),
             never_healthy: false,
             cause: None,
             rollback_rejection: None,
@@ -363,6 +369,10 @@ impl Agent {
             serving: self.healthy,
             partial: self.healthy && self.partial,
             pod_state: self.pod_state.filter(|_| !self.healthy),
+            recent_crash: self
+                .recent_crash
+                .map(|count| Box::new(crds::RecentCrash { count, message: "exit code 2".to_owned() })),
+            target_namespaces: self.target_namespaces.clone(),
             snapshot: spec.manifests.is_some().then(|| snapshot_name(&self.objects)),
             matches_payload: spec.manifests.as_ref().is_some_and(|manifests| manifests.hash == self.objects),
             inherits_previous: spec.inherited.is_some() && !self.has_outdated_previous(spec),

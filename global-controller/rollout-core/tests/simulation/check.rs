@@ -134,6 +134,10 @@ impl Simulation {
                 && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
         };
         let counts = |key: &SampleKey| key.member.as_ref().is_none_or(is_measured);
+        // Of several workloads, some may serve no requests.
+        let is_optional = |key: &SampleKey, sample: &rollout_core::Sample| {
+            key.metric.contains(':') && sample.verdict == crds::Verdict::NoData
+        };
         let Some(gate_spec) = &before.gating.gate else { return };
         for rule in &gate_spec.alerts {
             self.check_received_alerts(before, rule, is_measured);
@@ -141,8 +145,11 @@ impl Simulation {
         if gate_spec.metrics.is_empty() {
             return;
         }
-        let samples: Vec<_> =
-            self.samples.iter().filter(|(key, item)| !key.background && item.gate == gate && counts(key)).collect();
+        let samples: Vec<_> = self
+            .samples
+            .iter()
+            .filter(|(key, item)| item.gate == gate && counts(key) && !is_optional(key, item))
+            .collect();
         assert!(!samples.is_empty(), "advanced without any measurement");
         for (key, sample) in samples {
             let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || sample.check.is_some());
@@ -217,20 +224,25 @@ impl Simulation {
     /// Checks that no matching alert is firing and that the watchdog alert, if configured, is fresh.
     fn check_received_alerts(&self, run: &Run, rule: &AlertRule, is_measured: impl Fn(&String) -> bool) {
         let is_watchdog = |name: &str| rule.watchdog.as_ref().is_some_and(|watchdog| watchdog.alertname == name);
-        let (losses, alerts): (Vec<_>, Vec<_>) =
-            self.received_alerts.iter().partition(|(key, _)| key.starts_with(rollout_core::LOST_ALERTS_PREFIX));
+        let (losses, alerts): (Vec<_>, Vec<_>) = self
+            .received_alerts
+            .iter()
+            .filter(|(_, alert)| {
+                alert.namespace().is_none_or(|name| name == "shop")
+                    && alert.labels.get("rollout").is_none_or(|name| *name == self.state.header.name)
+            })
+            .partition(|(key, _)| key.starts_with(rollout_core::LOST_ALERTS_PREFIX));
         assert!(losses.iter().all(|(_, loss)| loss.starts_at < run.started_at), "advanced although alerts were lost");
         let firing: Vec<_> =
             alerts.into_iter().map(|(_, alert)| alert).filter(|alert| alert.ended_at.is_none()).collect();
         for alert in &firing {
             let name = alert.labels["alertname"].as_str();
             let labeled = rule.labels.iter().all(|(label, value)| alert.labels.get(label) == Some(value));
-            let in_effect = |member: &String| alert.starts_at >= self.state.members[member].assigned_at;
             let member = alert.labels.get(&rule.cluster_label);
-            let targeted = member.is_some_and(|member| is_measured(member) && in_effect(member))
+            let targeted = member.is_some_and(&is_measured)
                 || alert.labels.get("rollout").is_some_and(|rollout| *rollout == self.state.header.name);
             let counts = labeled && targeted && !is_watchdog(name) && !name.starts_with("Rollout");
-            assert!(!counts || alert.starts_at < run.started_at, "advanced although {alert:?} is firing");
+            assert!(!counts, "advanced although {alert:?} is firing");
         }
         if let Some(watchdog) = &rule.watchdog {
             let fresh = |received_at: i64| received_at + i64::from(watchdog.timeout_seconds) * 1000 > self.now;

@@ -11,10 +11,11 @@ pub fn unconfigured(mode: GateMode) -> GateSettings {
     GateSettings {
         when_unconfigured: mode,
         success_rate: DefaultRate {
-            minimum: "99.5%".parse().expect("the percentage is valid"),
-            good: query("good{cluster=\"{{cluster}}\"}[{{window}}]"),
-            total: query("total{cluster=\"{{cluster}}\"}[{{window}}]"),
-            min_requests: 100,
+            queries: Some((
+                query("good{cluster=\"{{cluster}}\"}[{{window}}]"),
+                query("total{cluster=\"{{cluster}}\"}[{{window}}]"),
+            )),
+            ..DefaultRate::default()
         },
         ..GateSettings::default()
     }
@@ -39,12 +40,7 @@ pub fn canaries(pause: u32, analysis: &str) -> Simulation {
 }
 
 pub fn key(metric: &str, member: Option<&str>) -> SampleKey {
-    SampleKey { metric: metric.to_owned(), member: member.map(str::to_owned), background: false }
-}
-
-/// Returns the key of a background metric's series.
-pub fn background(metric: &str, member: Option<&str>) -> SampleKey {
-    SampleKey { background: true, ..key(metric, member) }
+    SampleKey { metric: metric.to_owned(), member: member.map(str::to_owned) }
 }
 
 /// Returns the query results for `good` successful requests out of 1,000.
@@ -110,7 +106,7 @@ impl Simulation {
         let queries = self.due_measurements().requests;
         let mut lines = Vec::new();
         for measurement in &queries {
-            for (key, sample) in self.take_samples(measurement) {
+            if let Some((key, sample)) = self.take_samples(measurement) {
                 lines.push(format!("{key}: {} {}", sample.verdict.as_str(), sample.detail));
                 self.samples.insert(key, sample);
             }
@@ -127,22 +123,24 @@ impl Simulation {
     pub fn run_preflights(&mut self) -> bool {
         let due = self.due_measurements().requests;
         let samples: Vec<_> =
-            due.iter().filter(|one| one.is_preflight()).flat_map(|one| self.take_samples(one)).collect();
+            due.iter().filter(|one| one.is_preflight()).filter_map(|one| self.take_samples(one)).collect();
         let has_run = !samples.is_empty();
         self.samples.extend(samples);
         has_run
     }
 
-    fn take_samples(&self, measurement: &MeasurementRequest) -> Vec<(SampleKey, Sample)> {
+    fn take_samples(&self, measurement: &MeasurementRequest) -> Option<(SampleKey, Sample)> {
         if measurement.is_preflight() {
             let result = self.stubbed_results.get(&measurement.key).cloned().unwrap_or_else(|| single_value(1.0));
             let results: Vec<_> = result.into_iter().cycle().take(measurement.queries.len()).collect();
             return measurement.record_results(&self.samples, &results);
         }
         if let Some(reason) = &measurement.range_violation {
-            return measurement.record_measurement(&self.samples, &rollout_core::Measurement::inconclusive(reason));
+            return Some(
+                measurement.record_measurement(&self.samples, &rollout_core::Measurement::inconclusive(reason)),
+            );
         }
-        let passing = || if measurement.queries.len() == 2 { of_thousand(1000.0) } else { single_value(0.1) };
+        let passing = || if measurement.queries.len() >= 2 { of_thousand(1000.0) } else { single_value(0.1) };
         let from_traffic = || {
             measurement
                 .queries
@@ -150,8 +148,10 @@ impl Simulation {
                 .map(|query| self.count_requests(&query.text, measurement.at))
                 .collect::<Option<Vec<_>>>()
         };
-        let stub_key = SampleKey { background: false, ..measurement.key.clone() };
-        let results = self.stubbed_results.get(&stub_key).cloned().or_else(from_traffic).unwrap_or_else(passing);
+        let mut results =
+            self.stubbed_results.get(&measurement.key).cloned().or_else(from_traffic).unwrap_or_else(passing);
+        // A stub can include the result of a query that only some measurements send.
+        results.truncate(measurement.queries.len());
         measurement.record_results(&self.samples, &results)
     }
 

@@ -41,7 +41,7 @@ pub fn stages() -> impl Strategy<Value = Option<String>> {
             "steps: [{setWeight: 50, pause: 30s}]",
             "steps: [{setWeight: 34, approval: Required}, {setWeight: 100}]",
         ],
-        vec!["", "", "soak: 1m", "soak: 30, analysis: {interval: 10s, background: true}"],
+        vec!["", "", "soak: 1m", "soak: 30, analysis: {interval: 10s}"],
         vec!["", "maxConcurrency: '100%'", "maxConcurrency: 2, maxFailures: 1", "maxFailures: '50%'"],
     ];
     let names = select(vec!["ab", "ab", "abc", "abc", "ba", "b", "cab", "ac"]);

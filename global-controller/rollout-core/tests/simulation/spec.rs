@@ -49,6 +49,7 @@ pub struct Spec {
     pub tolerance: Option<String>,
     /// The field `maxUnreachable` as YAML, for example `"20%"` with its quotes, or `3`.
     pub max_unreachable: Option<String>,
+    /// Defaults to 0, unlike the API, because simulated time passes only when a scenario says so.
     pub min_ready_seconds: Option<i64>,
     pub grace_period_seconds: Option<i64>,
     /// The field `rollback` as YAML, for example `{mode: Manual}`.
@@ -146,7 +147,7 @@ spec:
         line("    maxFailures", self.max_failures.clone());
         line("    failureTolerance", self.tolerance.clone());
         line("    maxUnreachable", self.max_unreachable.clone());
-        line("    minReadySeconds", self.min_ready_seconds.map(|seconds| seconds.to_string()));
+        line("    minReadySeconds", Some(self.min_ready_seconds.unwrap_or(0).to_string()));
         line("    unhealthyGracePeriodSeconds", self.grace_period_seconds.map(|seconds| seconds.to_string()));
         line("    onNewRevision", self.queue.then(|| "Queue".to_owned()));
         line("    stages", self.stages.clone());

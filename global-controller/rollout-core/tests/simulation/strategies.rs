@@ -27,7 +27,9 @@ pub fn stages(stages: &[(&str, &str)]) -> String {
 impl Simulation {
     /// Creates or replaces a strategy.
     pub fn apply_strategy(&mut self, name: &str, fields: &str) {
-        let spec: serde_json::Value = crds::yaml::from_str(&format!("{{{fields}}}")).unwrap();
+        let mut spec: serde_json::Value = crds::yaml::from_str(&format!("{{{fields}}}")).unwrap();
+        // The same default as in `Spec`.
+        spec.as_object_mut().unwrap().entry("minReadySeconds").or_insert(0.into());
         let generation = self.templates.get(&strategy_key(name)).map_or(1, |strategy| strategy.generation + 1);
         let strategy = AnalysisTemplate::of_strategy(name, generation, &spec.to_string());
         self.templates.insert(strategy_key(name), Arc::new(strategy));

@@ -1,7 +1,9 @@
-//! Seeded random request failures, for the tests and benchmarks of the control group test.
+//! Seeded random request failures, for the tests and benchmarks of the statistical tests.
 
 // Each test and benchmark uses a different subset of this module.
 #![allow(dead_code)]
+
+pub mod releases;
 
 use rollout_core::{DropTest, Requests};
 

@@ -24,6 +24,8 @@ const MAX_BATCH_SIZE: usize = 100;
 pub struct SourceQuery<'a> {
     /// The name or address of the source.
     pub source: &'a str,
+    /// Identifies the rollouts that share a part of the source's capacity.
+    pub tenant: &'a str,
     /// The query.
     pub query: &'a Query,
     /// The evaluation times.
@@ -93,8 +95,8 @@ async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usi
         PlannedRequest::Single(entry) => return vec![run_single(sources, entry).await],
         PlannedRequest::Batched(batch, members) => (batch, members),
     };
-    let Some((_, SourceQuery { source, times, .. })) = members.first() else { return Vec::new() };
-    let batch_results = sources.query_at_times(source, &batch.query, *times, request_deadline()).await;
+    let Some((_, SourceQuery { source, tenant, times, .. })) = members.first() else { return Vec::new() };
+    let batch_results = sources.query_at_times(source, tenant, &batch.query, *times, request_deadline()).await;
     // One member may have caused the batch to fail, so query each member separately.
     let needs_fallback = |result: &QueryOutput| {
         matches!(
@@ -123,8 +125,8 @@ async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usi
 }
 
 async fn run_single(sources: &Sources, (index, input): IndexedQuery<'_>) -> (usize, Vec<QueryOutput>) {
-    let SourceQuery { source, query, times } = input;
-    (index, sources.query_at_times(source, &query.text, times, request_deadline()).await)
+    let SourceQuery { source, tenant, query, times } = input;
+    (index, sources.query_at_times(source, tenant, &query.text, times, request_deadline()).await)
 }
 
 fn request_deadline() -> Instant {

@@ -26,8 +26,10 @@ fn query(member: &str) -> Query {
 async fn query_member_values(prometheus: &FakePrometheus, members: usize) -> Vec<Option<Vec<f64>>> {
     let sources = Sources::new(std::slice::from_ref(&prometheus.config), Secrets::none(), QueryMetrics::default());
     let queries: Vec<Query> = member_names(members).iter().map(|name| query(name)).collect();
-    let input: Vec<_> =
-        queries.iter().map(|query| SourceQuery { source: "central", query, times: EvalTimes::At(1_000) }).collect();
+    let input: Vec<_> = queries
+        .iter()
+        .map(|query| SourceQuery { source: "central", tenant: "", query, times: EvalTimes::At(1_000) })
+        .collect();
     let results = run_queries(&sources, &input).await.into_iter().flatten().map(to_query_result);
     results.map(|result| if let QueryResult::Values(values) = result { Some(values) } else { None }).collect()
 }
@@ -74,8 +76,8 @@ async fn overloaded_server_is_not_queried_per_member() {
 async fn different_sources_or_times_are_not_batched() {
     let (first, second) = (query("m000"), query("m001"));
     let count = async |source, at| {
-        let one = SourceQuery { source: "central", query: &first, times: EvalTimes::At(1) };
-        plan_requests(&[one, SourceQuery { source, query: &second, times: EvalTimes::At(at) }]).await.len()
+        let one = SourceQuery { source: "central", tenant: "", query: &first, times: EvalTimes::At(1) };
+        plan_requests(&[one, SourceQuery { source, tenant: "", query: &second, times: EvalTimes::At(at) }]).await.len()
     };
     assert_eq!([count("central", 1).await, count("other", 1).await, count("central", 2).await], [1, 2, 2]);
 }

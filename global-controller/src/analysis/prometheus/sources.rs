@@ -38,15 +38,12 @@ impl Sources {
         sources
     }
 
-    /// Applies a new configuration. An unchanged server keeps its connections and circuit breaker state. Queries in
+    /// Applies a new configuration. An unchanged server keeps its connections. Queries in
     /// flight finish with the old configuration.
     pub fn replace(&self, configs: &[SourceConfig]) {
         let before = self.by_name.load_full();
         let after: BTreeMap<_, _> =
             configs.iter().map(|config| (config.name.clone(), self.reuse_or_create(&before, config))).collect();
-        for removed in before.keys().filter(|name| !after.contains_key(*name)) {
-            self.metrics.remove_source(removed);
-        }
         self.by_name.store(Arc::new(after));
     }
 
@@ -67,10 +64,8 @@ impl Sources {
             return Ok(Arc::clone(source));
         }
         if by_address.len() >= MAX_ADDRESSES {
-            // Servers that are still in use are recreated, with new connections and breaker state.
-            for removed in std::mem::take(&mut *by_address).into_keys() {
-                self.metrics.remove_source(&removed);
-            }
+            // Servers that are still in use are recreated, with new connections.
+            by_address.clear();
         }
         let parsed = prometheus_query::Address::parse(address, false);
         let parsed = parsed.map_err(|error| QueryFailure::Misconfigured(format!("the address {error}")))?;
@@ -90,15 +85,16 @@ impl Sources {
     /// Runs an instant query at `at_millis` (Unix milliseconds) against a server, given by name or address. Retries
     /// until `deadline` and never waits longer. No server response can cause a panic.
     pub async fn query(&self, source: &str, query: &str, at_millis: i64, deadline: Instant) -> QueryOutput {
-        let result = self.query_at_times(source, query, EvalTimes::At(at_millis), deadline).await.pop();
+        let result = self.query_at_times(source, "", query, EvalTimes::At(at_millis), deadline).await.pop();
         // One evaluation time always yields one result.
         result.unwrap_or(QueryOutput::Failed(QueryFailure::Timeout))
     }
 
-    /// Like [`Self::query`], but for several evaluation times. Returns one result per time.
+    /// Like [`Self::query`], but for a tenant and several evaluation times. Returns one result per time.
     pub async fn query_at_times(
         &self,
         source: &str,
+        tenant: &str,
         query: &str,
         times: EvalTimes,
         deadline: Instant,
@@ -111,7 +107,7 @@ impl Sources {
             named.ok_or_else(|| QueryFailure::UnknownSource(source.to_owned()))
         };
         let response = match resolved_source {
-            Ok(source) => source.query(query, times, deadline).await,
+            Ok(source) => source.query(tenant, query, times, deadline).await,
             Err(failure) => QueryResponse::failed(failure),
         };
         response.split_by_time(times)

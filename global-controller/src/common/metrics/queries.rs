@@ -5,7 +5,6 @@ use std::time::Duration;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
@@ -26,7 +25,6 @@ struct SourceLabels {
 pub struct QueryMetrics {
     queries: Family<QueryLabels, Counter>,
     duration: Family<SourceLabels, Histogram, fn() -> Histogram>,
-    circuit_open: Family<SourceLabels, Gauge>,
 }
 
 /// Returns a duration histogram from 1ms (a server on the same node) to 65s (above the longest attempt timeout).
@@ -39,7 +37,6 @@ impl Default for QueryMetrics {
         Self {
             queries: Family::default(),
             duration: Family::new_with_constructor(duration_histogram as fn() -> Histogram),
-            circuit_open: Family::default(),
         }
     }
 }
@@ -51,8 +48,6 @@ impl QueryMetrics {
         registry.register("prometheus_queries", help, self.queries.clone());
         let help = "Duration of Prometheus queries including retries, by source";
         registry.register_with_unit("prometheus_query_duration", help, Unit::Seconds, self.duration.clone());
-        let help = "1 while the circuit breaker of a Prometheus server is open, by source";
-        registry.register("prometheus_circuit_open", help, self.circuit_open.clone());
     }
 
     /// Returns the number of successful queries to a source.
@@ -65,12 +60,8 @@ impl QueryMetrics {
         self.duration.get_or_create(&SourceLabels { source: source.to_owned() }).observe(elapsed.as_secs_f64());
     }
 
-    pub(crate) fn set_circuit_open(&self, source: &str, open: bool) {
-        self.circuit_open.get_or_create(&SourceLabels { source: source.to_owned() }).set(i64::from(open));
-    }
-
-    /// Removes the circuit breaker series of a source that is no longer configured.
-    pub(crate) fn remove_source(&self, source: &str) {
-        self.circuit_open.remove(&SourceLabels { source: source.to_owned() });
+    /// Exports the count of a new source before its first query.
+    pub(crate) fn add_source(&self, source: &str) {
+        self.success_count(source);
     }
 }

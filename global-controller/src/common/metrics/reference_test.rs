@@ -18,7 +18,6 @@ fn populated_metrics() -> Metrics {
     metrics.ca_secret_unusable.get_or_create(&SecretLabels { secret: "rollout-member-ca" }).set(0);
     metrics.ca_secret_restores.get_or_create(&SecretLabels { secret: "rollout-member-ca" }).inc();
     metrics.queries.record_query("central", "ok", Duration::from_secs(1));
-    metrics.queries.set_circuit_open("central", false);
     metrics.alerts.record_post("alertmanager", true);
     metrics.notifications.record_post("chat", true);
     metrics.notifications.record_drops("chat", notifications::DropReason::Expired, 1);

@@ -183,7 +183,7 @@ async fn member_query_is_routed_to_the_replica_that_last_saw_the_member() {
     let deadline = Instant::now() + Duration::from_hours(1);
     let member_queries = &replica.member_queries;
     let _open = ["m1", "m2"].map(|member| {
-        member_queries.start_query(member, (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), deadline).unwrap()
+        member_queries.start_query(member, "", vec![crds::ProviderQuery::Metric("up".to_owned())], 7, deadline).unwrap()
     });
     let response = heartbeat("m2", 0).send(&follower).await.json();
     assert_eq!(response["memberQueries"].as_object().unwrap().keys().collect::<Vec<_>>(), ["m2"]);

@@ -33,7 +33,7 @@ async fn member_is_queried_over_its_stream_and_can_only_respond_for_itself() {
 
     let pending = replica
         .member_queries
-        .start_query("m1", (vec![crds::ProviderQuery::Metric("up".to_owned())], 7), Instant::now())
+        .start_query("m1", "", vec![crds::ProviderQuery::Metric("up".to_owned())], 7, Instant::now())
         .unwrap();
     replica.caches.streams.wake("m1");
     let MemberQuery { id, at_millis, queries, .. } = next_query(&mut lines).await;

@@ -23,6 +23,8 @@ const MAX_OVERRIDES: usize = 32;
 const MAX_HEALTH_CHECKS: (usize, usize) = (32, 1024);
 /// Maximum JSON size of one object's assigned fields, including images and the object's names.
 const MAX_FIELDS_BYTES: usize = 32 * 1024;
+/// The size of 32 workloads with the longest names.
+const MAX_WORKLOADS_BYTES: usize = 12 * 1024;
 /// How many runs a member may be ahead of the rollout's status on the hub, which lags by only seconds.
 const MAX_RUNS_AHEAD: i64 = 1_000;
 /// Maximum run number for a rollout that has no status on the hub.
@@ -143,6 +145,7 @@ fn manifests_within_limits(manifests: &AssignedManifests) -> bool {
             let texts = [&check.api_version, &check.kind, &check.current, &check.in_progress, &check.failed];
             texts.iter().all(|text| text.chars().count() <= MAX_HEALTH_CHECKS.1)
         })
+        && serde_json::to_string(&manifests.workloads).is_ok_and(|json| json.len() <= MAX_WORKLOADS_BYTES)
         && manifests.overrides.len() <= MAX_OVERRIDES
         && manifests.variables.len() <= crds::MAX_VARIABLES
         && serde_json::to_string(&manifests.variables).is_ok_and(|json| json.len() <= crds::MAX_VARIABLES_BYTES)

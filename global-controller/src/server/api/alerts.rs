@@ -38,8 +38,12 @@ const BODY_LIMITS: BodyLimits = BodyLimits { max_bytes: 4 * 1024 * 1024, small_b
 const TOKEN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// Maximum number of stored alerts. Gates need few, and misrouted alerts must not fill the store.
 const MAX_ALERTS: usize = 1_000;
-/// Maximum number of labels per alert, and their maximum total size in bytes.
-const MAX_LABELS: (usize, usize) = (64, 8 * 1024);
+/// Maximum total size of the stored labels of an alert, in bytes.
+const MAX_LABEL_BYTES: usize = 12 * 1024;
+/// Maximum length of a label value that a gate can match. Longer ones are not stored.
+const MAX_VALUE_BYTES: usize = 256;
+/// Maximum number of namespaces with their own record of lost alerts. Further losses hold all alert gates.
+const MAX_LOSS_NAMESPACES: usize = 64;
 /// Maximum length of a fingerprint in hex digits. Alertmanager uses 16.
 const MAX_FINGERPRINT_LEN: usize = 64;
 /// Number of keys written per transaction. Stays below the store's limit of 100 operations per transaction.
@@ -178,39 +182,37 @@ impl Webhook {
 
 /// Returns the store operations for the incoming alerts and the number of dropped alerts.
 ///
-/// Beyond [`MAX_ALERTS`], resolved alerts are evicted first, and then those that were received longest ago. The loss of a
-/// firing alert is recorded, so that the gates that it could have failed do not pass.
+/// Beyond [`MAX_ALERTS`], resolved alerts are evicted first, and then the oldest of the namespace that has the most. The
+/// loss of a firing alert is recorded, so that the gates that it could have failed do not pass.
 fn alert_operations(stored: &ReceivedAlerts, incoming: Vec<IncomingAlert>, now: Millis) -> (Vec<Op>, u64) {
     let (losses, mut retained): (BTreeMap<_, _>, BTreeMap<_, _>) = stored
         .iter()
         .filter(|(_, alert)| !is_expired(alert, now))
         .map(|(key, alert)| (key.clone(), alert.clone()))
         .partition(|(key, _)| key.starts_with(LOST_ALERTS_PREFIX));
-    // The start time of each dropped alert, or `None` for a resolved one.
     let mut dropped = Vec::new();
     for incoming in incoming {
         let fingerprint = incoming.fingerprint.clone();
-        let firing_since = (incoming.status == Status::Firing).then(|| incoming.start_time(now));
-        match to_stored_alert(incoming, now) {
-            Some(alert) if should_store(retained.get(&fingerprint), &alert) => {
-                retained.insert(fingerprint, alert);
-            }
-            Some(_) => {}
-            None => dropped.push(firing_since),
+        let alert = to_stored_alert(incoming, now);
+        if !can_store(&fingerprint, &alert) {
+            dropped.push(alert);
+        } else if should_store(retained.get(&fingerprint), &alert) {
+            retained.insert(fingerprint, alert);
         }
     }
-    let mut retained = Vec::from_iter(retained);
-    retained.sort_by_key(|(_, alert)| (alert.ended_at.is_none(), alert.received_at, alert.starts_at));
-    let evicted = retained.drain(..retained.len().saturating_sub(MAX_ALERTS));
-    dropped.extend(evicted.filter(|(_, alert)| alert.ended_at.is_none()).map(|(_, alert)| Some(alert.starts_at)));
-    if let Some(starts_at) = losses.values().map(|loss| loss.starts_at).chain(dropped.iter().flatten().copied()).max() {
-        // The time is part of the key, so that a concurrent request cannot overwrite a later loss. The record is written
-        // first, because the operations may take several transactions.
-        let key = format!("{LOST_ALERTS_PREFIX}{starts_at}");
-        let new_loss = ReceivedAlert { labels: BTreeMap::new(), starts_at, ended_at: None, received_at: now };
-        let loss = losses.get(&key).cloned().unwrap_or(new_loss);
-        retained.insert(0, (key, loss));
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for alert in retained.values() {
+        *counts.entry(alert.namespace().unwrap_or_default().to_owned()).or_default() += 1;
     }
+    let mut retained = Vec::from_iter(retained);
+    retained.sort_by_key(|(_, alert)| {
+        let count = counts.get(alert.namespace().unwrap_or_default());
+        (alert.ended_at.is_none(), std::cmp::Reverse(count), alert.received_at, alert.starts_at)
+    });
+    let evicted = retained.drain(..retained.len().saturating_sub(MAX_ALERTS));
+    dropped.extend(evicted.map(|(_, alert)| alert).filter(|alert| alert.ended_at.is_none()));
+    // The losses are written first, because the operations may take several transactions.
+    let retained = [record_losses(&losses, &dropped, now), retained].concat();
     let changed = retained.iter().filter(|(key, alert)| stored.get(key) != Some(alert));
     let puts = changed.filter_map(|(key, alert)| put(keys::alert(key), alert).ok());
     let retained_keys: BTreeSet<&String> = retained.iter().map(|(key, _)| key).collect();
@@ -219,16 +221,45 @@ fn alert_operations(stored: &ReceivedAlerts, incoming: Vec<IncomingAlert>, now: 
     (puts.chain(deletes).collect(), dropped.len() as u64)
 }
 
-/// Converts an alert to its stored form. Returns `None` if the fingerprint is invalid or the labels exceed the limits.
-fn to_stored_alert(incoming: IncomingAlert, now: Millis) -> Option<ReceivedAlert> {
+/// Returns one record for each namespace that has lost a firing alert, with the latest start of such an alert.
+fn record_losses(
+    before: &BTreeMap<String, ReceivedAlert>,
+    dropped: &[ReceivedAlert],
+    now: Millis,
+) -> Vec<(String, ReceivedAlert)> {
+    let mut latest: BTreeMap<Option<&str>, Millis> = BTreeMap::new();
+    for alert in before.values().chain(dropped).filter(|alert| alert.ended_at.is_none()) {
+        let has_room = latest.len() < MAX_LOSS_NAMESPACES || latest.contains_key(&alert.namespace());
+        let starts_at = latest.entry(alert.namespace().filter(|_| has_room)).or_insert(alert.starts_at);
+        *starts_at = alert.starts_at.max(*starts_at);
+    }
+    let records = latest.into_iter().map(|(namespace, starts_at)| {
+        // The time is part of the key, so that a concurrent request cannot overwrite a later loss.
+        let suffix = namespace.map(|namespace| format!("-{}", crds::short_sha256(namespace))).unwrap_or_default();
+        let key = format!("{LOST_ALERTS_PREFIX}{starts_at}{suffix}");
+        let labels = namespace.map(|name| (ReceivedAlert::NAMESPACE.to_owned(), name.to_owned())).into_iter().collect();
+        let loss =
+            before.get(&key).cloned().unwrap_or(ReceivedAlert { labels, starts_at, ended_at: None, received_at: now });
+        (key, loss)
+    });
+    records.collect()
+}
+
+fn to_stored_alert(incoming: IncomingAlert, now: Millis) -> ReceivedAlert {
     let starts_at = incoming.start_time(now);
-    let IncomingAlert { status, labels, ends_at, fingerprint, .. } = incoming;
-    let is_hexadecimal = fingerprint.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let valid_fingerprint = is_hexadecimal && (1..=MAX_FINGERPRINT_LEN).contains(&fingerprint.len());
-    let bytes: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
-    let fits = labels.len() <= MAX_LABELS.0 && bytes <= MAX_LABELS.1;
+    let IncomingAlert { status, mut labels, ends_at, .. } = incoming;
+    labels.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
     let ended_at = (status == Status::Resolved).then(|| ends_at.as_millisecond());
-    (valid_fingerprint && fits).then_some(ReceivedAlert { labels, starts_at, ended_at, received_at: now })
+    ReceivedAlert { labels, starts_at, ended_at, received_at: now }
+}
+
+/// Returns false if the fingerprint is invalid or the labels are too large.
+fn can_store(fingerprint: &str, alert: &ReceivedAlert) -> bool {
+    let is_hexadecimal = fingerprint.bytes().all(|digit| digit.is_ascii_hexdigit());
+    // Each label also takes the memory of two strings.
+    let bytes: usize =
+        alert.labels.iter().map(|(name, value)| name.len() + value.len() + 2 * size_of::<String>()).sum();
+    is_hexadecimal && (1..=MAX_FINGERPRINT_LEN).contains(&fingerprint.len()) && bytes <= MAX_LABEL_BYTES
 }
 
 /// Returns true if `alert` should replace the stored one. An alert that started before the stored one is a late
@@ -280,7 +311,7 @@ mod tests {
             alert_operations(&ReceivedAlerts::new(), vec![incoming("firing", "7a", started)], NOW);
         assert_eq!((describe_operations(&operations), dropped), (vec!["put alerts/7a".to_owned()], 0));
         let received: ReceivedAlerts =
-            [("7a".to_owned(), to_stored_alert(incoming("firing", "7a", started), NOW).unwrap())].into_iter().collect();
+            [("7a".to_owned(), to_stored_alert(incoming("firing", "7a", started), NOW))].into_iter().collect();
         let writes_after = |status: &str, started: &str, later| {
             alert_operations(&received, vec![incoming(status, "7a", started)], NOW + later).0.len()
         };
@@ -308,10 +339,25 @@ mod tests {
     #[test]
     fn invalid_alerts_are_dropped_and_recorded_as_lost() {
         let mut large = incoming("firing", "7a", "2026-01-02T03:00:00Z");
-        large.labels.insert("x".to_owned(), "y".repeat(MAX_LABELS.1));
+        large.labels.insert("x".repeat(MAX_LABEL_BYTES), "y".to_owned());
         let invalid = incoming("firing", "7/a", "2026-01-02T03:00:00Z");
         let (operations, dropped) = alert_operations(&ReceivedAlerts::new(), vec![large, invalid], NOW);
         assert_eq!((describe_operations(&operations), dropped), (vec!["put alerts/lost-1767322800000".to_owned()], 2));
+    }
+
+    #[test]
+    fn rule_29_many_labels_are_stored_and_a_flood_loses_only_alerts_of_its_namespace() {
+        let alert = |number: usize, namespace: &str| {
+            let mut alert = incoming("firing", &format!("{number:x}"), "2026-01-02T03:00:00Z");
+            alert.labels.insert("namespace".to_owned(), namespace.to_owned());
+            alert
+        };
+        let mut alerts = vec![alert(0, "shop")];
+        alerts[0].labels.extend((0..69).map(|number| (format!("label{number}"), "value".to_owned())));
+        alerts.extend((1..=MAX_ALERTS).map(|number| alert(number, "noisy")));
+        let operations = describe_operations(&alert_operations(&ReceivedAlerts::new(), alerts, NOW).0);
+        assert_eq!(operations[0], format!("put alerts/lost-1767322800000-{}", crds::short_sha256("noisy")));
+        assert!(operations.contains(&"put alerts/0".to_owned()));
     }
 
     #[test]
@@ -336,8 +382,8 @@ mod tests {
     #[test]
     fn start_in_the_future_counts_as_the_time_of_receipt() {
         for status in ["firing", "resolved"] {
-            let forged = to_stored_alert(incoming(status, "7a", "2100-01-01T00:00:00Z"), NOW).unwrap();
-            let real = to_stored_alert(incoming("firing", "7a", "2026-01-02T03:06:00Z"), NOW + 90_000).unwrap();
+            let forged = to_stored_alert(incoming(status, "7a", "2100-01-01T00:00:00Z"), NOW);
+            let real = to_stored_alert(incoming("firing", "7a", "2026-01-02T03:06:00Z"), NOW + 90_000);
             assert_eq!((forged.starts_at, should_store(Some(&forged), &real)), (NOW, true), "{status}");
         }
     }

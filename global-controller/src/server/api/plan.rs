@@ -34,7 +34,7 @@ use tokio::time::timeout;
 
 use self::payloads::PayloadReader;
 use crate::analysis::backtest::{self, MAX_MEASUREMENTS, MAX_MEMBERS};
-use crate::analysis::{Measurer, run_requests};
+use crate::analysis::{Measurer, PLAN_TENANT, run_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
 use crate::cache::hub::artifacts::ArtifactPuller;
@@ -268,12 +268,16 @@ async fn run_preflight(
     }
     let run = async {
         let _permit = planner.preflight_permits.acquire().await;
-        run_requests(measurer, &requests).await
+        run_requests(measurer, PLAN_TENANT, &requests).await
     };
     let timed_out = |_| format!("timed out after {}s", PREFLIGHT_TIMEOUT.as_secs());
     let results = timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)?;
     let before = Samples::new();
-    Ok(requests.iter().zip(&results).flat_map(|(request, results)| request.record_results(&before, results)).collect())
+    Ok(requests
+        .iter()
+        .zip(&results)
+        .filter_map(|(request, results)| request.record_results(&before, results))
+        .collect())
 }
 
 /// Allows a preflight or back-test against a source that is restricted to namespaces only if the user could run the same rollout.

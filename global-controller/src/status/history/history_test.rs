@@ -54,10 +54,12 @@ fn sample(step: usize, at: Millis) -> (SampleKey, Sample) {
         passed: 1,
         failed: 0,
         unknown: 0,
+        undecided: 0,
+        history: rollout_core::SeriesHistory::default(),
         comparison: None,
         queries: Vec::new(),
     };
-    (SampleKey { metric: "errors".to_owned(), member: None, background: false }, sample)
+    (SampleKey { metric: "errors".to_owned(), member: None }, sample)
 }
 
 #[test]

@@ -138,7 +138,7 @@ fn restart_from_first_step(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run
 fn restart_window(draft: &mut Draft<'_>, action: &ActionInfo, run: &Run) -> ActionProgress {
     let now = draft.inputs.now;
     if let Some(run) = draft.run_mut(CampaignKind::Latest) {
-        run.gating.background_since = now;
+        run.gating.measured_since = now;
     }
     let effect = "The measurements of the rollback window restart.";
     emit_retried(draft, action, run, effect);

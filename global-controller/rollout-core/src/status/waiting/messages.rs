@@ -235,7 +235,7 @@ Self::Preflight { finding, text } => format_preflight(*finding, text),
             Self::ControlGroupDegraded { text } => format!(
                 "Control group degraded along with the updated clusters: {text}. The failures are not attributed to the revision, so the rollout is on hold without a rollback. The pause restarts when the control group recovers. Look for an incident that affects both groups."
             ),
-            Self::GateUnconfigured => "Cannot evaluate the gate after the pause: no metric source is configured. Add a source, or set gates.whenUnconfigured: TimerOnly in the controller configuration.".to_owned(),
+            Self::GateUnconfigured => "Cannot evaluate the gate after the pause: no metric source is configured. Add a source. For a plain timer, set spec.analysis.timerOnly: true, or gates.whenUnconfigured: TimerOnly in the controller configuration.".to_owned(),
             _ => "Waiting for the controller's next decision".to_owned(),
         }
     }
@@ -489,7 +489,7 @@ fn format_policy_analysis(verdict: Option<Verdict>, text: &str, rollout: &str) -
 
 fn format_gate(verdict: Option<Verdict>, text: &str, rollout: &str) -> String {
     match verdict {
-        None | Some(Verdict::Pass) => format!("Waiting for more measurements after the pause: {text}"),
+        None | Some(Verdict::Pass) => format!("Waiting for more measurements: {text}"),
         Some(Verdict::Fail) => format!(
             "Gate failed: {text}. The rollout is on hold until the revision or the analysis changes (rollback.mode is Manual). To retry, run: kubectl clusterrollout retry {rollout} --reason REASON; to roll back, run: kubectl clusterrollout abort {rollout} --reason REASON"
         ),

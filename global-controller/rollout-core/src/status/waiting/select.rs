@@ -10,6 +10,7 @@ use crds::{GateMode, RollbackMode, Verdict};
 
 use super::policy::policy_reason;
 use super::{PayloadDescription, WaitingOn};
+use crate::analysis::find_step_delay;
 use crate::analysis::required::pending_result;
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::window::{manual_rollback_reason, window_failure};
@@ -520,6 +521,9 @@ fn normal_progress(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
     }
     if let Some(waiting_reason) = members_in_progress(view, run, false).or_else(|| missing_evidence(view, run)) {
         return Some(waiting_reason);
+    }
+    if let Some(text) = find_step_delay(run, view.state, inputs) {
+        return Some(WaitingOn::Gate { verdict: None, text, is_hold: false });
     }
     let awaits_approval = run.phase == RunPhase::AwaitingApproval;
     let unconfigured = gate.is_none() && inputs.gates.mode_without_gate(run) == GateMode::Hold;

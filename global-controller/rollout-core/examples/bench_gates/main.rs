@@ -1,13 +1,14 @@
-//! Benchmarks the sequential test of the control group comparison: `make bench-gates`.
+//! Benchmarks the statistical tests of gates: `make bench-gates`.
 //!
-//! Measures its false positive rate and detection time against a z-test that is evaluated equally often. Requests are
+//! This file measures the control group test against a z-test that is evaluated equally often. Requests are
 //! simulated from fixed seeds, so the results are the same on every machine.
 //!
 //! Prints the tables and writes them to `gates.md` and `gates.json` in the directory named by `OUT`.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
 
-#[path = "../tests/traffic/mod.rs"]
+mod success_rate;
+#[path = "../../tests/traffic/mod.rs"]
 mod traffic;
 
 use std::fmt::Write as _;
@@ -144,6 +145,7 @@ fn main() {
     print!("{text}");
     let default = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/development/benchmarks");
     let out = std::env::var_os("OUT").map_or(default, PathBuf::from);
+    success_rate::write_report(&out);
     std::fs::write(out.join("gates.md"), text).unwrap();
     let all: Vec<Value> = alarms.into_iter().chain(detections).collect();
     std::fs::write(out.join("gates.json"), serde_json::to_string_pretty(&all).unwrap() + "\n").unwrap();

@@ -1,11 +1,11 @@
-//! Background analysis: a failure rolls the run back at any point, and no other result has an effect.
+//! Analysis outside of pauses: a failure rolls the run back at any point, and missing data has no effect.
 
 use crds::{ActionKind, Phase, ReportOutcome};
 use rollout_core::{MemberPhase, RunPhase};
 
 use crate::simulation::Simulation;
-use crate::simulation::metrics::{background, canaries, configured, key, no_series, of_thousand, single_value};
-use crate::validation::invalid_fields;
+use crate::simulation::metrics::{canaries, configured, key, no_series, of_thousand, single_value};
+use crate::simulation::stages::staged;
 
 /// Returns four members that are updated one at a time in one wave without a pause.
 fn fixture(analysis: &str) -> Simulation {
@@ -30,18 +30,18 @@ fn mid_wave(analysis: &str) -> Simulation {
 }
 
 fn rate_key(member: &str) -> rollout_core::SampleKey {
-    background("success-rate", Some(member))
+    key("success-rate", Some(member))
 }
 
 #[test]
-fn rule_29_background_failure_during_a_wave_rolls_back_immediately() {
-    let mut sim = mid_wave("{interval: 10, background: true}");
+fn rule_29_failure_during_a_wave_rolls_back_immediately() {
+    let mut sim = mid_wave("{interval: 10}");
     sim.run_for(15);
     assert_eq!((sim.reason(), sim.samples[&rate_key("m1")].passed), ("MemberHealth", 1));
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     let lines = sim.run_for(10);
     let started = lines.iter().find(|line| line.contains("RollbackStarted")).unwrap();
-    let expected = "Run 1 failed: metric success-rate failed on cluster m1 during background analysis (90%, minimum 99.5%, 1000 requests). All";
+    let expected = "Run 1 failed: metric success-rate failed on cluster m1 (90%, minimum 99.5%, 1000 requests). All";
     assert!(started.contains(expected), "{started}");
     sim.agents.get_mut("m2").unwrap().never_healthy = false;
     sim.settle();
@@ -50,16 +50,8 @@ fn rule_29_background_failure_during_a_wave_rolls_back_immediately() {
 }
 
 #[test]
-fn nothing_is_measured_between_pauses_without_background() {
-    let mut sim = mid_wave("{interval: 10}");
-    sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
-    sim.run_for(60);
-    assert_eq!((sim.reason(), sim.samples.len()), ("MemberHealth", 0));
-}
-
-#[test]
-fn background_starts_one_interval_after_the_first_healthy_member() {
-    let mut sim = fixture("{interval: 10, background: true}");
+fn analysis_starts_one_interval_after_the_first_healthy_member() {
+    let mut sim = fixture("{interval: 10}");
     sim.decide();
     sim.run_preflights();
     assert_eq!(sim.due_measurements().next_at, None, "no member can be measured yet");
@@ -73,50 +65,35 @@ fn background_starts_one_interval_after_the_first_healthy_member() {
 }
 
 #[test]
-fn rule_23_background_failures_count_per_run_and_pause_failures_per_pause() {
+fn rule_23_failures_carry_over_to_the_next_pause() {
     let mut sim =
         Simulation::with_targets(&["m1", "m2", "m3", "m4"], "[{setWeight: 25, pause: 60}, {setWeight: 50, pause: 60}]");
-    sim.edit(|spec| spec.analysis = Some("{interval: 10, failureLimit: 1, background: true}".to_owned()));
+    sim.edit(|spec| {
+        spec.analysis = Some(
+            "{interval: 10, failureLimit: 1, metrics: [{name: lag, query: lag, condition: value < 1}]}".to_owned(),
+        );
+    });
     sim.gates = configured();
     for pause in 1..=2 {
         sim.run_for(25);
-        sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
+        sim.stub_metric("lag", None, single_value(2.0));
         let lines = sim.run_for(10);
-        sim.stub_metric("success-rate", Some("m1"), of_thousand(1000.0));
+        sim.stub_metric("lag", None, single_value(0.0));
         if pause == 1 {
             assert_eq!(sim.reason(), "Pause", "{lines:?}");
             sim.run_for(25);
             assert_eq!(sim.state.run().unwrap().step, 1);
-            assert_eq!(sim.samples[&rate_key("m1")].failed, 1);
         } else {
-            assert_eq!(sim.samples[&key("success-rate", Some("m1"))].failed, 1, "the pause has its own failure count");
             let started = lines.iter().find(|line| line.contains("RollbackStarted")).unwrap();
-            assert!(
-                started.contains("during background analysis") && started.contains("2 failed measurements, 1 allowed"),
-                "{started}"
-            );
+            assert!(started.contains("2 failed measurements, 1 allowed"), "{started}");
         }
     }
     assert_eq!(sim.phase(), Phase::RolledBack);
 }
 
 #[test]
-fn pause_and_background_share_one_query() {
-    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    sim.edit(|spec| spec.analysis = Some("{interval: 10, background: true}".to_owned()));
-    sim.gates = configured();
-    sim.run_for(9);
-    sim.advance(1);
-    let queried: Vec<String> = sim.due_measurements().requests.iter().map(|query| query.key.to_string()).collect();
-    assert_eq!(queried, ["success-rate on m1"]);
-    sim.run_for(49);
-    let (in_pause, in_background) = (&sim.samples[&key("success-rate", Some("m1"))], &sim.samples[&rate_key("m1")]);
-    assert_eq!((in_pause.passed, in_background.passed), (5, 5));
-}
-
-#[test]
-fn rule_27_background_no_data_does_not_hold_the_run() {
-    let mut sim = fixture("{interval: 10, onNoData: Rollback, background: true}");
+fn rule_27_no_data_in_a_wave_does_not_hold_the_run() {
+    let mut sim = fixture("{interval: 10, onNoData: Rollback}");
     for member in ["m1", "m2", "m3", "m4"] {
         sim.stub_metric("success-rate", Some(member), no_series());
     }
@@ -125,13 +102,13 @@ fn rule_27_background_no_data_does_not_hold_the_run() {
     assert_eq!((sim.reason(), sim.samples[&rate_key("m1")].unknown), ("MemberHealth", 6));
     sim.agents.get_mut("m4").unwrap().never_healthy = false;
     sim.settle();
-    assert_eq!(sim.reason(), "done", "background analysis never blocks progress");
+    assert_eq!(sim.reason(), "Soak");
 }
 
 #[test]
-fn background_passes_do_not_satisfy_a_pause() {
+fn earlier_passes_do_not_satisfy_a_pause() {
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 60}]");
-    sim.edit(|spec| spec.analysis = Some("{interval: 10, background: true}".to_owned()));
+    sim.edit(|spec| spec.analysis = Some("{interval: 10}".to_owned()));
     sim.gates = configured();
     sim.agents.get_mut("m1").unwrap().never_healthy = true;
     sim.run_for(30);
@@ -143,8 +120,8 @@ fn background_passes_do_not_satisfy_a_pause() {
 }
 
 #[test]
-fn rule_11_background_continues_while_paused() {
-    let mut sim = mid_wave("{interval: 10, background: true}");
+fn rule_11_analysis_continues_while_paused() {
+    let mut sim = mid_wave("{interval: 10}");
     sim.edit(|spec| spec.paused = true);
     sim.run_for(15);
     assert_eq!(sim.phase(), Phase::Paused);
@@ -155,8 +132,8 @@ fn rule_11_background_continues_while_paused() {
 }
 
 #[test]
-fn rule_09_background_runs_while_awaiting_approval_without_a_pause() {
-    let mut sim = fixture("{interval: 10, background: true}");
+fn rule_09_analysis_runs_while_awaiting_approval_without_a_pause() {
+    let mut sim = fixture("{interval: 10}");
     sim.edit(|spec| "[{setWeight: 50, approval: Required}]".clone_into(&mut spec.steps));
     sim.run_for(20);
     assert_eq!(sim.reason(), "Approval");
@@ -167,7 +144,7 @@ fn rule_09_background_runs_while_awaiting_approval_without_a_pause() {
 
 #[test]
 fn rule_32_manual_mode_holds_until_retry() {
-    let mut sim = mid_wave("{interval: 10, background: true}");
+    let mut sim = mid_wave("{interval: 10}");
     sim.edit(|spec| spec.rollback = Some("{mode: Manual}".to_owned()));
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     sim.agents.get_mut("m2").unwrap().never_healthy = false;
@@ -179,13 +156,13 @@ fn rule_32_manual_mode_holds_until_retry() {
     sim.run_for(30);
     assert_eq!(sim.reason(), "GateFailed", "the gate stays failed");
     sim.submit_action(ActionKind::Retry);
-    sim.run_for(1);
+    sim.run_for(61);
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }
 
 #[test]
-fn rule_29_member_scope_rolls_back_members_failing_in_background() {
-    let mut sim = mid_wave("{interval: 10, background: true}");
+fn rule_29_member_scope_rolls_back_members_failing_in_a_wave() {
+    let mut sim = mid_wave("{interval: 10}");
     sim.edit(|spec| spec.rollback = Some("{scope: Member}".to_owned()));
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     sim.run_for(20);
@@ -197,11 +174,11 @@ fn rule_29_member_scope_rolls_back_members_failing_in_background() {
 
 #[test]
 fn samples_from_another_run_or_analysis_are_discarded() {
-    let mut sim = mid_wave("{interval: 10, failureLimit: 1, background: true}");
+    let mut sim = mid_wave("{interval: 10, failureLimit: 1}");
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     sim.run_for(10);
     assert_eq!(sim.samples[&rate_key("m1")].failed, 1);
-    sim.edit(|spec| spec.analysis = Some("{interval: 10, failureLimit: 2, background: true}".to_owned()));
+    sim.edit(|spec| spec.analysis = Some("{interval: 10, failureLimit: 2}".to_owned()));
     sim.run_for(20);
     assert_eq!((sim.samples[&rate_key("m1")].failed, sim.reason()), (2, "MemberHealth"));
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
@@ -213,41 +190,29 @@ fn samples_from_another_run_or_analysis_are_discarded() {
 #[test]
 fn fleet_wide_metric_does_not_wait_for_the_last_member() {
     let mut sim = fixture(
-        "{interval: 10, background: true, metrics: [{name: queue, query: 'max(queue[{{window}}])', condition: value < 1}]}",
+        "{interval: 10, failureLimit: 0, metrics: [{name: queue, query: 'max(queue[{{window}}])', condition: value < 1}]}",
     );
     sim.observe_and_assign(&["m1", "m2", "m3", "m4"]);
     for member in ["m1", "m2", "m3"] {
+        sim.run_preflights();
+        sim.decide();
         sim.send_report(member, ReportOutcome::Healthy);
         sim.decide();
         sim.advance(6);
         sim.measure();
         sim.decide();
     }
-    assert_eq!(sim.samples[&background("queue", None)].passed, 1);
+    assert_eq!(sim.samples[&key("queue", None)].passed, 1);
     sim.agents.get_mut("m4").unwrap().never_healthy = true;
     sim.stub_metric("queue", None, single_value(2.0));
-    sim.run_for(10);
-    assert_eq!(sim.phase(), Phase::RolledBack);
-}
-
-const COMPARED: &str = "{interval: 10, background: true, compare: {with: NotYetUpdated, maxDrop: '0.3%'}, metrics: [{name: lag, query: 'lag{c=\"{{cluster}}\"}', condition: value < 1}]}";
-
-#[test]
-fn success_rate_with_control_group_is_measured_only_in_pauses() {
-    let mut sim = mid_wave(COMPARED);
-    sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
     sim.run_for(30);
-    assert_eq!(sim.reason(), "MemberHealth");
-    let measured: Vec<String> =
-        sim.samples.keys().filter(|key| key.metric != "_preflight").map(ToString::to_string).collect();
-    assert_eq!(measured, ["lag on m1 (background)"]);
-    sim.stub_metric("lag", Some("m1"), single_value(2.0));
-    sim.run_for(10);
     assert_eq!(sim.phase(), Phase::RolledBack);
 }
 
+const COMPARED: &str = "{interval: 10, compare: {with: NotYetUpdated, maxDrop: '0.3%'}, metrics: [{name: lag, query: 'lag{c=\"{{cluster}}\"}', condition: value < 1}]}";
+
 #[test]
-fn degraded_control_group_fails_nothing_and_restarts_background() {
+fn degraded_control_group_fails_nothing_and_restarts_the_analysis() {
     let mut sim = canaries(120, COMPARED);
     let all = ["m1", "m2", "m3", "m4"];
     sim.start_traffic(&all, 500.0, 0.001);
@@ -266,7 +231,101 @@ fn degraded_control_group_fails_nothing_and_restarts_background() {
 }
 
 #[test]
-fn background_without_measurable_metric_is_rejected() {
-    let analysis = "{background: true, compare: {with: NotYetUpdated, maxDrop: '0.3%'}}";
-    assert_eq!(invalid_fields(|spec| spec.analysis = Some(analysis.to_owned())), ["spec.analysis.background"]);
+fn rule_23_control_group_attributes_a_failure_during_a_wave() {
+    for (control_failure_rate, phase) in [(0.0, Phase::RolledBack), (0.3, Phase::Progressing)] {
+        let mut sim = canaries(120, COMPARED);
+        sim.agents.get_mut("m2").unwrap().never_healthy = true;
+        sim.start_traffic(&["m1"], 500.0, 0.3);
+        sim.start_traffic(&["m3", "m4"], 500.0, control_failure_rate);
+        sim.run_for(200);
+        assert_eq!(sim.phase(), phase);
+    }
+}
+
+#[test]
+fn rule_23_blips_in_a_long_wait_do_not_add_up() {
+    let mut sim =
+        fixture("{interval: 5, metrics: [{name: lag, query: 'max_over_time(lag[1m])', condition: value < 1}]}");
+    sim.edit(|spec| "[{setWeight: 50, approval: Required}]".clone_into(&mut spec.steps));
+    sim.run_for(70);
+    for (value, seconds) in [(2.0, 65), (0.0, 50)].repeat(3) {
+        sim.stub_metric("lag", None, single_value(value));
+        sim.run_for(seconds);
+        sim.assert_fleet(if value < 1.0 { "Approval" } else { "Measurement" }, "v2 v2 v1 v1");
+    }
+    sim.stub_metric("lag", None, single_value(2.0));
+    sim.run_for(70);
+    sim.assert_fleet("Quarantined", "v1 v1 v1 v1");
+}
+
+#[test]
+fn rule_23_analysis_without_a_pause_gets_a_soak_and_no_analysis_checks_only_health() {
+    let mut sim = fixture("{successRate: {}}");
+    sim.stub_metric("success-rate", Some("m4"), of_thousand(0.0));
+    sim.run_for(30);
+    sim.assert_fleet("Quarantined", "v1 v1 v1 v1");
+    sim.edit(|spec| spec.analysis = None);
+    sim.release_image("v3");
+    sim.assert_fleet("done", "v3 v3 v3 v3");
+    assert!(sim.condition("Accepted").message.contains("Only health is checked"));
+}
+
+#[test]
+fn rule_54_fleet_wide_incident_between_stages_is_not_attributed_to_the_revision() {
+    for (control_failure_rate, tags) in [(0.0, "v1 v1"), (0.3, "v2 v1")] {
+        let mut sim =
+            crate::simulation::stages::staged("dev1 eu1", &[("dev", "soak: 30"), ("eu", "approvalBefore: Required")]);
+        sim.set_analysis(COMPARED);
+        sim.start_traffic(&["dev1", "eu1"], 500.0, 0.0);
+        sim.run_for(60);
+        sim.start_traffic(&["dev1"], 500.0, 0.3);
+        sim.start_traffic(&["eu1"], 500.0, control_failure_rate);
+        sim.run_for(150);
+        assert_eq!(sim.running_tags(), tags);
+    }
+}
+
+#[test]
+fn rule_23_failing_measurement_in_an_earlier_stage_delays_the_pass() {
+    let mut sim = staged("dev1 eu1", &[("dev", "soak: 30"), ("eu", "soak: 30")]);
+    sim.set_analysis(
+        "{interval: 10, metrics: [{name: lag, query: 'lag{cluster=\"{{cluster}}\"}', condition: value < 1}]}",
+    );
+    sim.run_for(55);
+    sim.stub_metric("lag", Some("dev1"), single_value(2.0));
+    sim.run_for(10);
+    assert_eq!(sim.phase(), Phase::Verifying, "{}", sim.message());
+    let mut recovered = sim.clone();
+    recovered.stub_metric("lag", Some("dev1"), single_value(0.5));
+    recovered.assert_ends("done", "v2 v2");
+    sim.run_for(300);
+    sim.assert_fleet("Quarantined", "v1 v1");
+}
+
+const LAG: &str = "{metrics: [{name: lag, query: 'max_over_time(lag[5m])', condition: value < 1}]}";
+
+#[test]
+fn rule_23_blip_in_a_long_pause_does_not_roll_back() {
+    let mut sim = canaries(7200, LAG);
+    for (value, seconds) in [(0.0, 3700), (2.0, 300), (0.0, 60)] {
+        sim.stub_metric("lag", None, single_value(value));
+        sim.run_for(seconds);
+        sim.assert_fleet("Pause", "v2 v2 v1 v1");
+    }
+}
+
+#[test]
+fn rule_23_step_without_a_pause_does_not_end_on_a_failed_measurement() {
+    let mut sim = fixture(LAG);
+    sim.agents.get_mut("m2").unwrap().never_healthy = true;
+    sim.edit(|spec| "[{setWeight: 50}]".clone_into(&mut spec.steps));
+    sim.run_for(400);
+    sim.stub_metric("lag", None, single_value(2.0));
+    sim.run_for(30);
+    sim.agents.get_mut("m2").unwrap().never_healthy = false;
+    sim.settle();
+    sim.assert_fleet("Measurement", "v2 v2 v1 v1");
+    sim.stub_metric("lag", None, single_value(0.0));
+    sim.run_for(30);
+    assert_eq!(sim.running_tags(), "v2 v2 v2 v2");
 }

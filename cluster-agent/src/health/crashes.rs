@@ -1,0 +1,252 @@
+//! Follows the restart counts of a revision's containers, ready or not (rule 28).
+//!
+//! A workload's status shows a crash briefly or not at all. The counts are kept in memory. After a restart, the agent
+//! starts again from what the pods show ([ADR 83](../../../docs/adr/0083-container-restarts.md)).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::{AssignedWorkload, LOG_HINT, PodState, RecentCrash};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt as _};
+use serde::Serialize;
+
+use super::causes::{phase, restarts_always};
+use super::footprint::{Footprint, PodSet};
+use crate::cluster::assignment::truncate_message;
+use crate::cluster::list::{OnOversized, list_mapped};
+use crate::cluster::{Error, pods, workload};
+
+/// The number of crashes of one container that fails the member. Two can be a coincidence.
+const MAX_CRASHES: i32 = 3;
+/// The same for a container that has never been ready, and may be waiting for a dependency. With the kubelet's back-off,
+/// this allows more than a minute.
+const MAX_STARTUP_CRASHES: i32 = 5;
+/// How long a container must run for its earlier crashes to be forgotten. A memory leak can take hours.
+const FORGET_SECONDS: i64 = 6 * 3600;
+/// The shortest and the longest time for which a restarted container delays a step.
+const OBSERVATION_SECONDS: [i64; 2] = [60, 600];
+/// Crashes in no more than one of this many pods are routine, or caused by a node.
+const ROUTINE_PODS_PER_CRASH: usize = 20;
+
+/// The fields of a pod that the counts need. Times are in Unix seconds.
+#[derive(Debug, Serialize)]
+pub struct PodRestarts {
+    template: String,
+    created_at: i64,
+    /// The containers that have terminated at least once.
+    containers: Vec<Restarts>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Restarts {
+    /// The UID of the pod and the name of the container.
+    id: String,
+    /// The number of terminations, including one that the kubelet has not restarted yet.
+    terminations: i32,
+    terminated_at: i64,
+    /// The seconds for which the container ran before its last termination.
+    lifetime: i64,
+    /// Whether the container was last stopped by a reboot of its node.
+    was_lost: bool,
+    running_since: Option<i64>,
+    is_ready: bool,
+    description: String,
+}
+
+impl PodRestarts {
+    fn of(pod: &Pod) -> Self {
+        let status = pod.status.as_ref();
+        let init = status.into_iter().flat_map(|status| status.init_container_statuses.iter().flatten());
+        let unfinished = init.filter(|container| {
+            container.state.as_ref().and_then(|state| state.terminated.as_ref()).is_none_or(|exit| exit.exit_code != 0)
+        });
+        let containers = status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let has_ended = pods::is_terminating(pod) || matches!(phase(pod), "Failed" | "Succeeded");
+        let containers = unfinished.chain(containers).filter(|_| !has_ended);
+        Self {
+            template: pods::template_hash(pod).cloned().unwrap_or_default(),
+            created_at: to_seconds(pod.metadata.creation_timestamp.as_ref()).unwrap_or_default(),
+            containers: containers.filter_map(|container| Restarts::of(pod, container)).collect(),
+        }
+    }
+}
+
+impl Restarts {
+    fn of(pod: &Pod, container: &ContainerStatus) -> Option<Self> {
+        let state = container.state.as_ref()?;
+        let exit = state.terminated.as_ref().or_else(|| container.last_state.as_ref()?.terminated.as_ref())?;
+        let terminated_at = to_seconds(exit.finished_at.as_ref())?;
+        // A container that could not start has a start time of 1970.
+        let started_at = to_seconds(exit.started_at.as_ref()).filter(|at| *at > 0);
+        let reason = exit.reason.as_deref().unwrap_or("Error");
+        let (name, pod_name) = (&container.name, pod.name_any());
+        Some(Self {
+            id: format!("{}/{name}", pod.uid().unwrap_or_default()),
+            terminations: container.restart_count.saturating_add(state.running.is_none().into()),
+            terminated_at,
+            lifetime: terminated_at - started_at.unwrap_or(terminated_at),
+            was_lost: matches!(reason, "Unknown" | "ContainerStatusUnknown"),
+            running_since: state.running.as_ref().and_then(|running| to_seconds(running.started_at.as_ref())),
+            is_ready: container.ready,
+            description: format!(
+                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with exit code {} ({reason}){LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
+                container.restart_count,
+                exit.exit_code,
+                pod.namespace().unwrap_or_default()
+            ),
+        })
+    }
+}
+
+fn to_seconds(time: Option<&Time>) -> Option<i64> {
+    time.map(|time| time.0.as_second())
+}
+
+/// Lists the pods of each workload. `may_read` limits the workloads that an object's status can make the agent read.
+pub async fn list_restarts(
+    client: &Client,
+    footprint: &Footprint,
+    may_read: impl Fn(&AssignedWorkload) -> bool,
+) -> Result<Vec<Vec<PodRestarts>>, Error> {
+    let mut pod_sets = footprint.pod_sets.clone();
+    for target in &footprint.managed {
+        if may_read(target)
+            && let Some(live) = workload::read(client, target).await?
+        {
+            pod_sets.extend(PodSet::of_workload(&target.namespace, &target.name, &live));
+        }
+    }
+    let mut workloads = Vec::new();
+    for set in &pod_sets {
+        let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
+        let summarize = |pod: Pod| (set.owns(&pod) && restarts_always(&pod)).then(|| PodRestarts::of(&pod));
+        let parameters = ListParams::default().labels(&set.selector);
+        workloads.push(list_mapped("list pods", &api, parameters, OnOversized::Skip, summarize).await?);
+    }
+    Ok(workloads)
+}
+
+/// A container that has terminated, and its crashes that count against the revision.
+#[derive(Clone, Debug)]
+struct Container {
+    seen: Restarts,
+    crashes: i32,
+    was_ready: bool,
+    /// Whether the container was already crashing before the update.
+    is_chronic: bool,
+    is_routine: bool,
+}
+
+impl Container {
+    fn is_looping(&self) -> bool {
+        self.crashes >= if self.was_ready { MAX_CRASHES } else { MAX_STARTUP_CRASHES }
+    }
+
+    /// Returns whether the container has crashed, and has yet to clearly outlive its previous run.
+    fn is_suspect(&self, now: i64) -> bool {
+        let [shortest, longest] = OBSERVATION_SECONDS;
+        let longest = if self.is_looping() { FORGET_SECONDS } else { longest };
+        let period = (self.seen.lifetime * 3 / 2).clamp(shortest, longest);
+        self.crashes > 0 && self.seen.running_since.is_none_or(|since| now < since + period)
+    }
+}
+
+/// The crashes of one revision on this cluster. Bounded by the number of its containers.
+#[derive(Clone, Debug)]
+pub struct Crashes {
+    /// The time at which the update started, in Unix seconds.
+    applied_at: i64,
+    containers: BTreeMap<String, Container>,
+}
+
+impl Crashes {
+    /// Starts counting for an update that started at `applied_at`, in Unix seconds.
+    pub fn new(applied_at: i64) -> Self {
+        Self { applied_at, containers: BTreeMap::new() }
+    }
+
+    /// Updates the counts from the pods of each workload. Pods of an earlier template count only once the member
+    /// `was_healthy`, which shows that the revision keeps them.
+    pub fn observe(&mut self, workloads: &[Vec<PodRestarts>], was_healthy: bool, now: i64) {
+        let mut all = BTreeMap::new();
+        for pods in workloads {
+            let old_templates: BTreeSet<&String> =
+                pods.iter().filter(|pod| pod.created_at < self.applied_at).map(|pod| &pod.template).collect();
+            let mut containers = Vec::new();
+            let mut counted_pods = 0;
+            for pod in pods {
+                let counts = was_healthy || !old_templates.contains(&pod.template);
+                counted_pods += usize::from(counts);
+                containers.extend(pod.containers.iter().map(|seen| self.count_crashes(pod, seen, counts)));
+            }
+            let suspects = containers.iter().filter(|container| container.is_suspect(now)).count();
+            for mut container in containers {
+                container.is_routine = suspects * ROUTINE_PODS_PER_CRASH <= counted_pods;
+                all.insert(container.seen.id.clone(), container);
+            }
+        }
+        self.containers = all;
+    }
+
+    fn count_crashes(&self, pod: &PodRestarts, seen: &Restarts, counts: bool) -> Container {
+        let before = self.containers.get(&seen.id);
+        let is_whole_history_recent = pod.created_at >= self.applied_at.max(seen.terminated_at - FORGET_SECONDS);
+        let just_before_update = self.applied_at - FORGET_SECONDS..self.applied_at;
+        let is_chronic = before.map_or(just_before_update.contains(&seen.terminated_at), |before| before.is_chronic);
+        let new = match before {
+            _ if !counts || is_chronic || seen.was_lost || seen.terminated_at < self.applied_at => 0,
+            Some(before) => seen.terminations.saturating_sub(before.seen.terminations),
+            None if is_whole_history_recent => seen.terminations,
+            None => 1,
+        };
+        let mut crashes = before.map_or(0, |before| before.crashes).saturating_add(new).max(0);
+        let was_ready = before.is_some_and(|before| before.was_ready);
+        // The attempts of one successful start count once.
+        let has_started =
+            seen.is_ready && !was_ready && seen.lifetime < OBSERVATION_SECONDS[0] && crashes < MAX_STARTUP_CRASHES;
+        if has_started || seen.lifetime > FORGET_SECONDS {
+            crashes = crashes.min(1);
+        }
+        Container { seen: seen.clone(), crashes, was_ready: was_ready || seen.is_ready, is_chronic, is_routine: false }
+    }
+
+    /// Describes the worst crash that may still repeat, if there is one.
+    pub fn describe_recent(&self, now: i64) -> Option<RecentCrash> {
+        let suspects = self.containers.values().filter(|container| container.is_suspect(now) && !container.is_routine);
+        let worst = suspects.max_by_key(|container| (container.is_looping(), container.crashes))?;
+        Some(RecentCrash { count: worst.crashes, message: truncate_message(&worst.seen.description) })
+    }
+
+    /// Refines what the pods show at this moment. A container that restarts gets as long to start as a new one.
+    pub fn refine_state(&self, state: Option<PodState>, now: i64) -> Option<PodState> {
+        if self
+            .containers
+            .values()
+            .any(|container| container.is_looping() && container.is_suspect(now) && !container.is_routine)
+        {
+            return Some(PodState::CrashLooping);
+        }
+        if state != Some(PodState::Crashing) {
+            return state;
+        }
+        let restarting = self.containers.values().filter(|container| container.crashes > 0 && !container.seen.is_ready);
+        let states = restarting.map(|container| {
+            // After a short run, the container's own count soon decides.
+            let is_short = container.seen.lifetime < OBSERVATION_SECONDS[0];
+            if container.is_looping() {
+                PodState::Crashing
+            } else if container.is_routine || is_short {
+                PodState::Disrupted
+            } else {
+                PodState::Restarted
+            }
+        });
+        states.max().or(state)
+    }
+}
+
+#[cfg(test)]
+#[path = "crashes_test.rs"]
+mod tests;

@@ -1,0 +1,102 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+/// The time of the update. All other times in these tests are relative to it.
+const APPLIED_AT: i64 = 1_000_000;
+
+fn time(seconds: i64) -> Time {
+    crds::time_from_millis((APPLIED_AT + seconds) * 1000)
+}
+
+/// Returns a ready pod that was restarted at once after it ran from `from` to `to`.
+fn restarted(count: i32, from: i64, to: i64) -> Value {
+    json!({
+        "metadata": {"name": "web", "uid": "u", "creationTimestamp": time(0), "labels": {"pod-template-hash": "a"}},
+        "status": {"phase": "Running", "containerStatuses": [{
+            "name": "app", "image": "", "imageID": "", "ready": true, "restartCount": count,
+            "state": {"running": {"startedAt": time(to)}},
+            "lastState": {"terminated": {"exitCode": 137, "reason": "OOMKilled", "startedAt": time(from), "finishedAt": time(to)}},
+        }]},
+    })
+}
+
+/// Returns a pod that waits for its restart after this many crashes.
+fn backing_off(crashes: i32, from: i64, to: i64) -> Value {
+    let mut pod = restarted(crashes - 1, from, to);
+    pod["status"]["containerStatuses"][0]["ready"] = json!(false);
+    pod["status"]["containerStatuses"][0]["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+    pod
+}
+
+/// Observes the successive states of one pod beside `others` that never crash.
+fn follow(states: impl IntoIterator<Item = Value>, others: usize, was_healthy: bool) -> Crashes {
+    let mut crashes = Crashes::new(APPLIED_AT);
+    for state in states {
+        let mut pods = vec![PodRestarts::of(&serde_json::from_value(state).unwrap())];
+        pods.extend((0..others).map(|_| PodRestarts::of(&Pod::default())));
+        crashes.observe(&[pods], was_healthy, APPLIED_AT);
+    }
+    crashes
+}
+
+fn effect(crashes: &Crashes, at: i64) -> &'static str {
+    match (crashes.refine_state(None, APPLIED_AT + at), crashes.describe_recent(APPLIED_AT + at)) {
+        (Some(_), _) => "fails",
+        (None, Some(_)) => "delays",
+        (None, None) => "none",
+    }
+}
+
+#[test]
+fn rule_28_third_crash_of_a_ready_container_fails_and_earlier_ones_delay_until_the_next() {
+    for lifetime in [20, 240] {
+        let after = |count| {
+            follow(
+                (1..=count).map(|one| restarted(one, i64::from(one - 1) * lifetime, i64::from(one) * lifetime)),
+                0,
+                true,
+            )
+        };
+        assert_eq!(effect(&after(1), 2 * lifetime), "delays");
+        assert_eq!(effect(&after(2), 3 * lifetime), "delays");
+        assert_eq!(effect(&after(3), 3 * lifetime), "fails");
+        assert_eq!(effect(&after(1), 4 * lifetime), "none");
+    }
+}
+
+#[test]
+fn rule_28_crashes_while_a_dependency_starts_count_once() {
+    let startup = || vec![backing_off(1, 0, 1), backing_off(3, 12, 13), restarted(3, 12, 13)];
+    assert_eq!(effect(&follow(startup(), 0, false), 73), "none");
+    assert_eq!(effect(&follow([startup(), vec![restarted(4, 13, 200)]].concat(), 0, true), 200), "delays");
+    assert_eq!(effect(&follow([backing_off(5, 75, 76)], 0, false), 76), "fails");
+}
+
+#[test]
+fn rule_28_one_restart_among_hundreds_of_pods_is_only_a_disruption() {
+    let among = |others| follow([backing_off(1, 0, 200)], others, true);
+    assert_eq!(effect(&among(300), 200), "none");
+    assert_eq!(among(300).refine_state(Some(PodState::Crashing), APPLIED_AT), Some(PodState::Disrupted));
+    assert_eq!(among(2).refine_state(Some(PodState::Crashing), APPLIED_AT), Some(PodState::Restarted));
+}
+
+#[test]
+fn rule_28_old_pods_reboots_and_rare_crashes_do_not_fail_the_revision() {
+    let old = |mut pod: Value| {
+        pod["metadata"]["creationTimestamp"] = json!(time(-9000));
+        pod
+    };
+    assert_eq!(effect(&follow([backing_off(40, 1, 2), backing_off(50, 5, 6)].map(old), 0, false), 6), "none");
+    assert_eq!(effect(&follow([restarted(40, -20, -10), restarted(50, 0, 90)].map(old), 0, true), 90), "none");
+    let mut rebooted = restarted(1, 0, 100);
+    rebooted["status"]["containerStatuses"][0]["lastState"]["terminated"]["reason"] = json!("Unknown");
+    assert_eq!(effect(&follow([rebooted], 0, true), 100), "none");
+    let daily = (1..=3).map(|day| restarted(day, i64::from(day - 1) * 86_400, i64::from(day) * 86_400));
+    assert_eq!(effect(&follow(daily, 0, true), 3 * 86_400), "delays");
+}
+
+#[test]
+fn rule_28_pods_of_the_old_revision_do_not_make_a_crash_loop_routine() {
+    assert_eq!(effect(&follow([backing_off(5, 75, 76)], 300, false), 76), "fails");
+}

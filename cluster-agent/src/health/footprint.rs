@@ -1,0 +1,210 @@
+//! Finds the pods and namespaces that an object deploys, directly or through Argo CD or Flux. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crds::{AssignedWorkload, MeasuredWorkload, WorkloadKind};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::ResourceExt as _;
+use kube::core::Selector;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::readiness::{items_at, string_at};
+use crate::cluster::pods;
+use crate::cluster::workload::Workload;
+
+/// Maximum number of namespaces in a report, as limited by the CRD schema.
+const MAX_NAMESPACES: usize = 64;
+/// Maximum number of workloads to read for the Argo CD and Flux objects of one rollout. Each costs a request.
+pub(super) const MAX_MANAGED_WORKLOADS: usize = 32;
+
+/// What some objects deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// The pods of the objects themselves.
+    pub(super) pod_sets: Vec<PodSet>,
+    /// The workloads that Argo CD or Flux deploys to this cluster.
+    pub(super) managed: Vec<AssignedWorkload>,
+    /// The namespaces that Argo CD or Flux deploys to.
+    namespaces: BTreeSet<String>,
+    /// Whether a pod template has no readiness probe.
+    pub lacks_readiness_probe: bool,
+}
+
+/// The pods of one workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PodSet {
+    pub namespace: String,
+    pub selector: String,
+    name: String,
+    uid: String,
+}
+
+impl PodSet {
+    pub fn of_workload(namespace: &str, name: &str, live: &Workload) -> Option<Self> {
+        let selector = Selector::try_from(live.selector.clone()).ok()?.to_string();
+        Some(Self { namespace: namespace.to_owned(), selector, name: name.to_owned(), uid: live.uid.clone() })
+    }
+
+    fn of_object(object: &Value) -> Option<Self> {
+        // A budget or a monitor has a selector, but no replicas. A Job has its own limit on failures.
+        let owns_pods =
+            ["/spec/template", "/spec/replicas", "/spec/workloadRef"].iter().any(|path| object.pointer(path).is_some());
+        let [namespace, name, uid] =
+            ["namespace", "name", "uid"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
+        let selector = find_selector(object).filter(|_| owns_pods && object["kind"] != "Job")?;
+        Some(Self { namespace: namespace?, selector, name: name?, uid: uid? })
+    }
+
+    /// Returns whether the workload owns a pod that matches its selector, directly or through a `ReplicaSet`.
+    pub fn owns(&self, pod: &Pod) -> bool {
+        let replica_set = pods::template_hash(pod).map(|hash| format!("{}-{hash}", self.name));
+        pod.owner_references().iter().any(|owner| owner.uid == self.uid || Some(&owner.name) == replica_set.as_ref())
+    }
+}
+
+impl Footprint {
+    /// Returns the footprint of the target of an images payload.
+    pub fn of_workload(target: &AssignedWorkload, live: &Workload) -> Self {
+        let pod_sets = PodSet::of_workload(&target.namespace, &target.name, live).into_iter().collect();
+        Self { pod_sets, lacks_readiness_probe: !live.has_readiness_probe, ..Self::default() }
+    }
+
+    /// Returns the footprint of any live object.
+    pub fn of_object(object: &Value) -> Self {
+        let pod_set = PodSet::of_object(object);
+        let containers = || items_at(object, "/spec/template/spec/containers");
+        let has_probe = containers().any(|container| container.get("readinessProbe").is_some());
+        let lacks_readiness_probe = pod_set.is_some() && containers().next().is_some() && !has_probe;
+        let declared = match string_at(object, "/kind") {
+            "Application" => string_at(object, "/spec/destination/namespace"),
+            "ApplicationSet" => string_at(object, "/spec/template/spec/destination/namespace"),
+            "HelmRelease" if object.pointer("/spec/targetNamespace").is_none() => {
+                string_at(object, "/metadata/namespace")
+            }
+            "HelmRelease" | "Kustomization" => string_at(object, "/spec/targetNamespace"),
+            _ => "",
+        };
+        let namespaces = managed_objects(object).map(|[namespace, ..]| namespace).chain([declared]);
+        Self {
+            pod_sets: pod_set.into_iter().collect(),
+            managed: if is_for_other_cluster(object) { Vec::new() } else { managed_workloads(object) },
+            namespaces: namespaces.filter(|name| (1..=63).contains(&name.len())).map(str::to_owned).collect(),
+            lacks_readiness_probe,
+        }
+    }
+
+    /// Adds the footprint of another object.
+    pub fn add(&mut self, other: &Self) {
+        self.pod_sets.extend_from_slice(&other.pod_sets);
+        self.managed.extend_from_slice(&other.managed);
+        self.managed.truncate(MAX_MANAGED_WORKLOADS);
+        self.namespaces.extend(other.namespaces.iter().take(MAX_NAMESPACES + 1).cloned());
+        self.lacks_readiness_probe |= other.lacks_readiness_probe;
+    }
+
+    /// Adds the workloads that a rollout lists, for Flux objects whose status names none. Other namespaces may belong to
+    /// other tenants.
+    #[must_use]
+    pub fn with_listed<'a>(mut self, listed: impl Iterator<Item = &'a MeasuredWorkload>) -> Self {
+        for MeasuredWorkload { kind, namespace, name } in listed {
+            let workload = to_workload([namespace, name, "apps", kind]).filter(|_| self.namespaces.contains(namespace));
+            self.managed.extend(workload.filter(|workload| !self.managed.contains(workload)));
+        }
+        self.managed.truncate(MAX_MANAGED_WORKLOADS);
+        self
+    }
+
+    /// Returns the namespaces that Argo CD or Flux deploys to, or `*` if there are too many to report.
+    pub fn target_namespaces(&self) -> Vec<String> {
+        if self.namespaces.len() > MAX_NAMESPACES {
+            return vec!["*".to_owned()];
+        }
+        self.namespaces.iter().cloned().collect()
+    }
+}
+
+fn is_for_other_cluster(object: &Value) -> bool {
+    let is_local = string_at(object, "/spec/destination/server").starts_with("https://kubernetes.default.svc")
+        || string_at(object, "/spec/destination/name") == "in-cluster";
+    object.pointer("/spec/kubeConfig").is_some() || (object["kind"] == "Application" && !is_local)
+}
+
+/// Returns the namespace, name, group and kind of each object of an Argo CD `Application` or in a Flux inventory.
+fn managed_objects(object: &Value) -> impl Iterator<Item = [&str; 4]> {
+    let argo_cd = items_at(object, "/status/resources")
+        .filter(|_| object["kind"] == "Application")
+        .map(|item| ["/namespace", "/name", "/group", "/kind"].map(|path| string_at(item, path)));
+    let flux = items_at(object, "/status/inventory/entries")
+        .filter_map(|item| <[&str; 4]>::try_from(string_at(item, "/id").split('_').collect::<Vec<_>>()).ok());
+    argo_cd.chain(flux)
+}
+
+/// Returns the `apps/v1` workloads of an Argo CD `Application`, or in a Flux inventory.
+pub(super) fn managed_workloads(object: &Value) -> Vec<AssignedWorkload> {
+    managed_objects(object).filter_map(to_workload).collect()
+}
+
+fn to_workload([namespace, name, group, kind]: [&str; 4]) -> Option<AssignedWorkload> {
+    let kind = serde_json::from_value::<WorkloadKind>(Value::from(kind)).ok().filter(|_| group == "apps")?;
+    Some(AssignedWorkload { kind, namespace: namespace.to_owned(), name: name.to_owned(), images: BTreeMap::new() })
+}
+
+/// Returns the label selector of an object's pods, from its spec or from the status that an autoscaler reads.
+pub(super) fn find_selector(object: &Value) -> Option<String> {
+    let in_spec = pod_selector(object).and_then(|selector| Selector::try_from(selector).ok());
+    let in_status = ["/status/selector", "/status/labelSelector"].map(|path| string_at(object, path).to_owned());
+    in_spec.map(|selector| selector.to_string()).into_iter().chain(in_status).find(|selector| !selector.is_empty())
+}
+
+/// Returns an object's pod selector, if any. A Service's selector has a different form and selects pods that it does
+/// not own.
+pub(super) fn pod_selector(object: &Value) -> Option<LabelSelector> {
+    let selector = LabelSelector::deserialize(object.pointer("/spec/selector")?).ok()?;
+    (selector.match_labels.is_some() || selector.match_expressions.is_some()).then_some(selector)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rule_28_listed_workloads_of_a_helm_release_are_followed_in_its_namespace() {
+        let release = json!({"kind": "HelmRelease", "metadata": {"namespace": "shop"}});
+        let listed = ["shop", "shop", "pay"].map(|namespace| MeasuredWorkload {
+            kind: "Deployment".to_owned(),
+            namespace: namespace.to_owned(),
+            name: "web".to_owned(),
+        });
+        assert_eq!(Footprint::of_object(&release).with_listed(listed.iter()).managed.len(), 1);
+    }
+
+    #[test]
+    fn rule_29_argo_cd_and_flux_objects_name_the_namespaces_that_they_deploy_to() {
+        let resources =
+            json!({"resources": [{"group": "apps", "kind": "Deployment", "namespace": "cart", "name": "web"}]});
+        let inventory =
+            json!({"inventory": {"entries": [{"id": "cart_web_apps_Deployment"}, {"id": "_cart__Namespace"}]}});
+        for (kind, spec, status, namespaces, workloads) in [
+            (
+                "Application",
+                json!({"destination": {"name": "in-cluster", "namespace": "shop"}}),
+                &resources,
+                "cart shop",
+                1,
+            ),
+            ("Application", json!({"destination": {"name": "east"}}), &resources, "cart", 0),
+            ("Kustomization", json!({}), &inventory, "cart", 1),
+            ("HelmRelease", json!({"targetNamespace": "shop"}), &Value::Null, "shop", 0),
+            ("HelmRelease", json!({}), &Value::Null, "own", 0),
+        ] {
+            let found = Footprint::of_object(
+                &json!({"kind": kind, "metadata": {"namespace": "own"}, "spec": spec, "status": status}),
+            );
+            assert_eq!((found.target_namespaces().join(" ").as_str(), found.managed.len()), (namespaces, workloads));
+        }
+    }
+}

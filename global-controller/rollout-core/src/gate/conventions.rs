@@ -1,0 +1,119 @@
+//! The built-in queries of the success rate, and the pod names by which they select a workload (rule 26).
+//!
+//! Prometheus Operator adds `namespace` and `pod` to every series that it scrapes from a pod. No other label identifies
+//! a workload without extra relabeling ([ADR 81](../../../../docs/adr/0081-default-gate.md)).
+
+use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention};
+
+use super::template::Template;
+
+/// How one kind of instrumentation counts requests.
+pub(crate) struct Convention {
+    pub name: MetricConvention,
+    counter: &'static str,
+    /// Selects all requests. It requires the label that `good` reads, so that a series without it is no evidence.
+    total: &'static str,
+    /// Selects the successful requests among them.
+    good: &'static str,
+}
+
+/// The usual paths of probes and scrapes, which succeed even if no user reaches the workload. Replaces `PROBES`.
+const PROBE_PATHS: &str = "/(healthz?|livez|readyz?|metrics)";
+
+pub(crate) const CONVENTIONS: [Convention; 5] = [
+    Convention {
+        name: MetricConvention::Prometheus,
+        counter: "http_requests_total",
+        total: r#"code=~"[1-5]..",handler!~"PROBES",path!~"PROBES""#,
+        good: r#"code!~"5..""#,
+    },
+    Convention {
+        name: MetricConvention::OpenTelemetry,
+        counter: "http_server_request_duration_seconds_count",
+        total: r#"http_response_status_code=~"[1-5]..",http_route!~"PROBES""#,
+        good: r#"http_response_status_code!~"5..""#,
+    },
+    Convention {
+        name: MetricConvention::Micrometer,
+        counter: "http_server_requests_seconds_count",
+        total: r#"status=~"[1-5]..",uri!~"/actuator.*""#,
+        good: r#"status!~"5..""#,
+    },
+    Convention {
+        name: MetricConvention::Istio,
+        counter: "istio_requests_total",
+        total: r#"reporter="destination",response_code=~"[1-5]..""#,
+        // gRPC reports a server error with HTTP 200. These are the server errors in OpenTelemetry's RPC conventions.
+        good: r#"response_code!~"5..",grpc_response_status!~"2|4|12|13|14|15""#,
+    },
+    Convention {
+        name: MetricConvention::Linkerd,
+        counter: "response_total",
+        // 4191 is the admin port of the proxy.
+        total: r#"direction="inbound",classification=~".+",route_name!="probe",target_port!="4191""#,
+        good: r#"classification="success""#,
+    },
+];
+
+/// Returns the `good` and `total` queries of a convention. A member's own Prometheus has no `cluster` label.
+pub fn convention_queries(name: MetricConvention, from: MeasuredFrom) -> (Template, Template) {
+    let convention = CONVENTIONS.iter().find(|convention| convention.name == name).unwrap_or(&CONVENTIONS[0]);
+    let Convention { counter, total, good, .. } = convention;
+    let total = total.replace("PROBES", PROBE_PATHS);
+    let cluster = if from.is_hub() { r#"cluster="{{cluster}}","# } else { "" };
+    let workload = r#"namespace="{{namespace}}",pod=~"{{pods}}""#;
+    let window = "{{window}}";
+    let count = |matchers: &str| {
+        let series = format!("{counter}{{{cluster}{workload},{matchers}}}");
+        // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
+        // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
+        let scraped = format!("{counter}{{{cluster}{workload}}} offset {window}");
+        let new = format!("({series} unless {series} offset {window}) and on (pod) {scraped}");
+        Template::builtin(&format!("sum(({new}) or increase({series}[{window}]))"))
+    };
+    (count(&format!("{total},{good}")), count(&total))
+}
+
+/// Returns the series selector of a built-in query, which is the part that a reader can check, or any other query as is.
+pub(crate) fn shorten_query(query: &str) -> &str {
+    let last_term = query.strip_prefix("sum(((").and_then(|terms| terms.rsplit_once(") or increase("));
+    last_term.and_then(|(_, term)| term.strip_suffix("))")).unwrap_or(query)
+}
+
+/// The random suffix of a generated name, from `rand.String` in Kubernetes. It has no vowels.
+const SUFFIX: &str = "[b-df-hj-np-tv-xz24-9]{5}";
+/// One character of a `pod-template-hash`, which encodes the decimal digits of a 32-bit number.
+const HASH_CHAR: &str = "[4-9bcdf]";
+/// The lengths of a hash. One in 400,000 is shorter, but allowing that would make `shop` match the pods of `shop-db`.
+const HASH_LENGTHS: [usize; 2] = [5, 10];
+/// The length at which the API server cuts `generateName`.
+const MAX_PREFIX_LENGTH: usize = 58;
+
+/// Returns a regular expression for the names of a workload's pods, or `None` if the names do not identify it.
+pub fn pod_name_pattern(MeasuredWorkload { kind, name, .. }: &MeasuredWorkload) -> Option<String> {
+    if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte)) {
+        return None;
+    }
+    let room = MAX_PREFIX_LENGTH.saturating_sub(name.len() + 1);
+    let ending = match kind.as_str() {
+        "StatefulSet" => "[0-9]+".to_owned(),
+        "DaemonSet" | "CloneSet" if room > 0 => SUFFIX.to_owned(),
+        "Deployment" | "Rollout" => replica_set_ending(room)?,
+        "KnativeService" => {
+            format!("[0-9]{{5}}-deployment-{}", replica_set_ending(room.saturating_sub("00001-deployment-".len()))?)
+        }
+        _ => return None,
+    };
+    Some(format!("{}-{ending}", name.replace('.', "[.]")))
+}
+
+/// Returns the pattern of the hash and the suffix, if `room` characters are left for the hash and its hyphen.
+fn replica_set_ending(room: usize) -> Option<String> {
+    let [shortest, longest] = HASH_LENGTHS;
+    let whole = format!("{HASH_CHAR}{{{shortest},{longest}}}-");
+    match room {
+        0 => None,
+        _ if room > longest => Some(format!("{whole}{SUFFIX}")),
+        _ => Some(format!("({whole}|{HASH_CHAR}{{{room}}}){SUFFIX}")),
+    }
+}

@@ -1,0 +1,154 @@
+//! The statistical test of a success rate (rule 23, [ADR 82](../../../../docs/adr/0082-success-rate-test.md)).
+//!
+//! A series fails if its measured rate is below the minimum and there is evidence that its recent traffic is too. It
+//! passes if neither is true. Otherwise, measuring continues.
+//!
+//! The evidence is a generalized likelihood ratio (Lorden, 1971) over two periods: the latest window, and the time since
+//! the CUSUM (Page, 1954) of the failures beyond the error budget was last zero.
+
+use crds::{Percentage, Verdict};
+use serde::{Deserialize, Serialize};
+
+use super::sequential::Requests;
+
+/// The intended chance that any series fails although its true rate meets the minimum.
+const FALSE_FAILURE_RATE: f64 = 0.01;
+/// The number of windows that the measured rate covers: ten minutes by default. Their unspent error budget absorbs a
+/// short burst, but earlier hours excuse nothing.
+const MEMORY_WINDOWS: f64 = 5.0;
+/// With little traffic, the measured rate covers enough requests for an error budget of this many failures.
+const MEMORY_FAILURES: f64 = 20.0;
+/// At first, there is no unspent budget to absorb a burst. Until this many looks, a failure must exceed the budget of all
+/// of them: 4% of the requests at the first look by default.
+const WARM_UP_LOOKS: f64 = 8.0;
+/// The number of expected requests whose absence shows that the traffic has stopped. The chance of that is exp(-10).
+const SILENCE_REQUESTS: f64 = 10.0;
+/// A fraction of a request that is a rounding error.
+const EPSILON: f64 = 1e-4;
+
+/// What a success rate must meet.
+#[derive(Clone, Copy, Debug)]
+pub struct RateLimits {
+    /// The minimum fraction of requests that must succeed.
+    pub minimum: Percentage,
+    /// The number of requests that a verdict needs.
+    pub min_requests: u32,
+    /// The number of series that are tested together, at least 1. Each of them could fail by chance.
+    pub series: u32,
+}
+
+/// The state of the test for one series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RateTest {
+    /// The number of windows observed.
+    looks: u32,
+    /// The requests behind the measured rate. Older ones fade exponentially.
+    measured: Requests,
+    /// The requests since the failures last were within the error budget.
+    excursion: Requests,
+    /// The requests in a recent window that had any. It follows a decrease slowly.
+    usual_total: f64,
+    /// The requests that were expected since the windows became empty.
+    missed: f64,
+}
+
+impl RateTest {
+    /// Adds the requests of the latest `window`, and returns the verdict with the requests that support it.
+    ///
+    /// Windows overlap. `weight`, from 0 to 1, is the time since the previous one divided by the length of a full one,
+    /// so that each request counts once in the end.
+    pub fn observe(&mut self, window: Requests, weight: f64, limits: RateLimits) -> (Verdict, Requests) {
+        let budget = 1.0 - limits.minimum.ratio();
+        let min_requests = f64::from(limits.min_requests);
+        self.looks = self.looks.saturating_add(1);
+        self.track_traffic(window.total, weight);
+        self.excursion = self.excursion.plus(window.times(weight));
+        if !self.excursion.exceeds(budget) {
+            self.excursion = Requests::default();
+        }
+        self.measured = self.measured.plus(window.times(weight));
+        let memory = (MEMORY_WINDOWS * window.total).max(MEMORY_FAILURES / budget).max(2.0 * min_requests);
+        if self.measured.total > memory {
+            self.measured = self.measured.times(memory / self.measured.total);
+        }
+
+        let measured = self.measured_with(window);
+        if !self.has_traffic() {
+            return (Verdict::NoData, window);
+        }
+        if measured.total < min_requests {
+            return (Verdict::NoData, measured);
+        }
+        let recent = if self.excursion.evidence(budget) > window.evidence(budget) { self.excursion } else { window };
+        // By the Chernoff bound, chance produces evidence of x with a probability of at most exp(-x).
+        let chance = f64::from(limits.series.max(1)) * (-recent.evidence(budget)).exp();
+        let advance = if weight < 1.0 { (WARM_UP_LOOKS / f64::from(self.looks)).max(1.0) } else { 1.0 };
+        // With a low minimum, a total outage must still fail at once.
+        let tolerated = (budget * advance).min(budget.midpoint(1.0));
+        if measured.exceeds(tolerated) && chance * f64::from(self.looks) < FALSE_FAILURE_RATE {
+            (Verdict::Fail, recent)
+        } else if measured.exceeds(budget) {
+            (Verdict::Inconclusive, measured)
+        } else if chance < 1.0 {
+            // Not even the unluckiest series is expected to look this bad. A delay costs only time.
+            (Verdict::Inconclusive, recent)
+        } else {
+            (Verdict::Pass, measured)
+        }
+    }
+
+    /// Returns the requests behind the measured rate, given that about half of the latest `window` is not counted yet.
+    fn measured_with(&self, window: Requests) -> Requests {
+        let Requests { total, failed } = self.measured;
+        if window.total >= total {
+            return window;
+        }
+        // Otherwise a sudden outage would take several measurements to show.
+        let at_least = window.failed * total / (total + window.total / 2.0);
+        Requests { total, failed: failed.max(at_least) }
+    }
+
+    fn track_traffic(&mut self, total: f64, weight: f64) {
+        if total > 0.0 {
+            self.usual_total = total.max(self.usual_total + (total - self.usual_total) * weight);
+            self.missed = 0.0;
+        } else {
+            self.missed = self.usual_total.max(self.missed + self.usual_total * weight);
+        }
+    }
+
+    /// Returns whether there have been requests, and no unusually long time without any.
+    pub(crate) fn has_traffic(&self) -> bool {
+        self.usual_total > 0.0 && self.missed < SILENCE_REQUESTS
+    }
+
+    /// Returns whether failures currently exceed the error budget, however few the requests are.
+    pub(crate) fn is_over_budget(&self) -> bool {
+        self.excursion.failed > 0.0
+    }
+}
+
+impl Requests {
+    fn plus(self, other: Self) -> Self {
+        Self { total: self.total + other.total, failed: self.failed + other.failed }
+    }
+
+    fn times(self, factor: f64) -> Self {
+        Self { total: self.total * factor, failed: self.failed * factor }
+    }
+
+    /// Returns whether more than the fraction `budget` of the requests failed.
+    pub(crate) fn exceeds(self, budget: f64) -> bool {
+        self.failed > self.total * budget + EPSILON
+    }
+
+    /// Returns the log-likelihood ratio of the observed failure rate against `budget`, or 0 within the budget.
+    fn evidence(self, budget: f64) -> f64 {
+        if !self.exceeds(budget) {
+            return 0.0;
+        }
+        let term = |count: f64, share: f64| if count > 0.0 { count * (count / (self.total * share)).ln() } else { 0.0 };
+        term(self.failed, budget) + term(self.total - self.failed, 1.0 - budget)
+    }
+}

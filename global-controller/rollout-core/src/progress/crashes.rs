@@ -1,0 +1,43 @@
+//! What the container crashes that agents report mean for a step and for the rollback window (rule 28).
+
+use std::collections::BTreeMap;
+
+use super::reports::current_report;
+use crate::{Inputs, MemberPhase, RolloutState, Run};
+
+/// First crashes on no more than one of this many members are routine. In a large fleet, there is always one.
+const ROUTINE_MEMBERS_PER_CRASH: usize = 20;
+
+/// Describes a recent crash that is not routine. This reads all records of the run.
+pub(crate) fn find_recent_crash(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    let updated =
+        state.records_in(run).filter(|(name, record)| record.phase.is_assigned() && inputs.is_reachable(name));
+    let mut members = 0;
+    let mut crashes = Vec::new();
+    for (name, record) in updated {
+        members += 1;
+        let observed = current_report(run, name, record.phase, inputs).and_then(|(_, report)| report.workload.as_ref());
+        crashes.extend(observed.and_then(|observed| Some((name, observed.recent_crash.as_ref()?))));
+    }
+    let (name, crash) = crashes.iter().max_by_key(|(_, crash)| crash.count)?;
+    let is_routine = crash.count <= 1 && crashes.len() * ROUTINE_MEMBERS_PER_CRASH <= members;
+    (!is_routine).then(|| format!("a recent crash on cluster {name} may repeat ({})", crash.message))
+}
+
+/// Returns a member and a description if more members of a successful run keep crashing than `maxFailures` allows.
+pub(crate) fn find_crash_loop(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<(String, String)> {
+    let mut by_stage = BTreeMap::new();
+    let mut looping = state.records_in(run).filter(|(_, record)| {
+        record.stability.is_crash_looping && matches!(record.phase, MemberPhase::Unhealthy { .. })
+    });
+    looping.find_map(|(name, record)| {
+        let (_, report) = current_report(run, name, record.phase, inputs)?;
+        let crash = &report.workload.as_ref()?.recent_crash.as_ref()?.message;
+        let index = inputs.stage_of(run, name, Some(record));
+        let failures = by_stage.entry(index).or_insert(run.stage_at(index).failures);
+        *failures += 1;
+        (*failures > run.stage_at(index).failure_limit).then(|| {
+            (name.clone(), format!("cluster {name} was crashing repeatedly during the rollback window ({crash})"))
+        })
+    })
+}

@@ -1,0 +1,120 @@
+//! The default gate: which workloads it measures, and how it judges their requests.
+
+use crds::{Phase, QueryResult};
+use rollout_core::{DefaultRate, PlanPreflight, Samples, preview};
+
+use crate::simulation::Simulation;
+use crate::simulation::metrics::{canaries, no_series, of_thousand, single_value};
+
+const ALL: [&str; 4] = ["m1", "m2", "m3", "m4"];
+const WEB: &str = "success-rate:Deployment:shop:web";
+const CACHE: &str = "success-rate:StatefulSet:shop:cache";
+
+/// Returns a rollout with the shipped queries. Each object is `API_VERSION KIND NAME`.
+fn with_objects(objects: &[&str]) -> Simulation {
+    let manifests = objects.iter().map(|object| {
+        let [api_version, kind, name] = object.split(' ').collect::<Vec<_>>().try_into().unwrap();
+        format!("{{apiVersion: {api_version}, kind: {kind}, metadata: {{namespace: shop, name: {name}}}}}")
+    });
+    let mut sim = canaries(60, "");
+    sim.gates.success_rate = DefaultRate::default();
+    sim.edit(|spec| spec.manifests = Some(format!("[{}]", manifests.collect::<Vec<_>>().join(", "))));
+    sim
+}
+
+/// Returns the results for a workload that has no series now, and served this many requests in the last day.
+fn silent_after(requests: f64) -> Vec<QueryResult> {
+    [no_series(), single_value(requests)].concat()
+}
+
+#[test]
+fn rule_26_each_workload_that_serves_requests_is_judged_separately() {
+    for (web, cache, reason) in [
+        (of_thousand(1000.0), silent_after(0.0), "done"),
+        (of_thousand(1000.0), silent_after(5000.0), "GateNoData"),
+        (of_thousand(1000.0), of_thousand(900.0), "Quarantined"),
+        (of_thousand(1000.0), [3.0, 3.0, 5000.0].map(single_value).concat(), "done"),
+        (silent_after(0.0), silent_after(0.0), "GateNoData"),
+    ] {
+        let mut sim = with_objects(&["apps/v1 Deployment web", "apps/v1 StatefulSet cache", "v1 Service web"]);
+        sim.stub_metric(WEB, Some("m1"), web);
+        sim.stub_metric(CACHE, Some("m1"), cache);
+        sim.run_for(60);
+        assert_eq!(sim.reason(), reason);
+    }
+}
+
+#[test]
+fn rule_26_pass_names_the_workloads_without_requests() {
+    let mut sim = with_objects(&["apps/v1 Deployment web", "apps/v1 StatefulSet cache"]);
+    for member in ALL {
+        sim.stub_metric(CACHE, Some(member), silent_after(0.0));
+    }
+    let events = sim.run_for(60).join("\n");
+    assert!(events.contains("too few requests to judge StatefulSet shop/cache"), "{events}");
+}
+
+#[test]
+fn rule_26_unknown_workloads_hold_before_any_change() {
+    let long_name = format!("apps/v1 Deployment {}", "a".repeat(57));
+    let payloads: [&[&str]; 4] = [
+        &["v1 ConfigMap settings"],
+        &["source.toolkit.fluxcd.io/v1 OCIRepository shop"],
+        &["apps/v1 Deployment web", "helm.toolkit.fluxcd.io/v2 HelmRelease cart"],
+        &[&long_name],
+    ];
+    for objects in payloads {
+        let mut sim = with_objects(objects);
+        sim.settle();
+        assert_eq!((sim.reason(), sim.applied_members().len()), ("PlaceholderUnresolved", 0));
+        assert!(sim.message().contains("spec.analysis.successRate.workloads"), "{}", sim.message());
+        sim.set_analysis("{successRate: {workloads: [{kind: Deployment, namespace: shop, name: web}]}}");
+        sim.stub_metric("success-rate", Some("m1"), of_thousand(0.0));
+        sim.run_for(30);
+        assert_eq!(sim.phase(), Phase::RolledBack);
+    }
+}
+
+#[test]
+fn rule_23_late_failures_and_late_silence_do_not_pass() {
+    for (per_second, failure_rate, reason) in [(50.0, 0.02, "Quarantined"), (0.0, 0.0, "GateNoData")] {
+        let mut sim = canaries(600, "");
+        sim.start_traffic(&ALL, 50.0, 0.001);
+        sim.run_for(if per_second > 0.0 { 500 } else { 450 });
+        sim.start_traffic(&["m1"], per_second, failure_rate);
+        sim.run_for(240);
+        assert_eq!((sim.reason(), sim.running_tags().ends_with("v1 v1")), (reason, true));
+    }
+}
+
+#[test]
+fn rule_23_undecided_rate_alerts_only_if_that_lasts() {
+    let mut sim = canaries(60, "");
+    sim.start_traffic(&ALL, 5.0, 0.0055);
+    sim.run_for(930);
+    assert_eq!((sim.reason(), sim.phase(), sim.alerts().len()), ("Measurement", Phase::Verifying, 0));
+    sim.run_for(30);
+    assert_eq!((sim.reason(), sim.alerts().len()), ("GateInconclusive", 1));
+    sim.start_traffic(&ALL, 5.0, 0.0);
+    sim.run_for(180);
+    sim.assert_fleet("done", "v2 v2 v2 v2");
+}
+
+#[test]
+fn rule_26_plan_names_the_convention_with_data_and_a_failing_running_version() {
+    let warnings = |sim: &Simulation| {
+        let (rollout, inputs) = (sim.rollout().unwrap(), sim.inputs());
+        let mut plan = preview(&sim.state, rollout, &inputs);
+        let preflight = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap();
+        let samples = preflight.requests().into_iter().filter_map(|request| {
+            let results = if request.queries[0].text.contains("istio") { of_thousand(990.0) } else { no_series() };
+            request.record_results(&Samples::new(), &results)
+        });
+        preflight.report(&samples.collect(), &mut plan);
+        plan.warnings.join("\n")
+    };
+    let mut sim = with_objects(&["apps/v1 Deployment web"]);
+    assert!(warnings(&sim).contains("These conventions have data: Istio."), "{}", warnings(&sim));
+    sim.set_analysis("{successRate: {convention: Istio}}");
+    assert!(warnings(&sim).starts_with("The running version would fail"), "{}", warnings(&sim));
+}

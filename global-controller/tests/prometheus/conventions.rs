@@ -1,0 +1,135 @@
+//! Tests which series the shipped queries select, on a real Prometheus.
+
+use std::fmt::Write as _;
+
+use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention};
+use e2e::harness::TestDir;
+use global_controller::analysis::{EvalTimes, SourceQuery, Sources, run_queries};
+use rollout_core::{MEMBER_MARK, MemberPattern, Query, convention_queries, pod_name_pattern};
+
+use super::common::{config, run_query, sources, values};
+use super::templates::{END, start_backfilled};
+
+/// Each convention's counter, with the labels of a successful, a failed and an ignored series.
+const SERIES: [(MetricConvention, &str, [&str; 3]); 5] = [
+    (MetricConvention::Prometheus, "http_requests_total", ["code='404'", "code='503'", "status='500'"]),
+    (
+        MetricConvention::OpenTelemetry,
+        "http_server_request_duration_seconds_count",
+        [
+            "http_response_status_code='200'",
+            "http_response_status_code='500'",
+            "http_response_status_code='200',http_route='/healthz'",
+        ],
+    ),
+    (
+        MetricConvention::Micrometer,
+        "http_server_requests_seconds_count",
+        ["status='200'", "status='500'", "status='200',uri='/actuator/health'"],
+    ),
+    (
+        MetricConvention::Istio,
+        "istio_requests_total",
+        [
+            "reporter='destination',response_code='200'",
+            "reporter='destination',response_code='200',grpc_response_status='14'",
+            "reporter='source',response_code='503'",
+        ],
+    ),
+    (
+        MetricConvention::Linkerd,
+        "response_total",
+        [
+            "direction='inbound',classification='success'",
+            "direction='inbound',classification='failure'",
+            "direction='outbound',classification='failure'",
+        ],
+    ),
+];
+
+/// Workloads with similar names in one namespace, and the name of each one's pod.
+const WORKLOADS: [(&str, &str, &str); 10] = [
+    ("Deployment", "shop", "shop-7d9c8b6f54-x2k9p"),
+    ("Deployment", "shop-api", "shop-api-7d9c8b6f5-x2k9p"),
+    ("Rollout", "shop.api", "shop.api-7d9c8b6f5-x2k9p"),
+    ("DaemonSet", "shop-db", "shop-db-x2k9p"),
+    ("DaemonSet", "shop-worker", "shop-worker-x2k9p"),
+    ("DaemonSet", "shop", "shop-x2k9p"),
+    ("StatefulSet", "shop", "shop-1"),
+    ("StatefulSet", "shop-1", "shop-1-0"),
+    ("KnativeService", "shop", "shop-00002-deployment-7d9c8b6f54-x2k9p"),
+    (
+        "Deployment",
+        "shop-with-a-name-so-long-that-the-hash-is-cut-off-x",
+        "shop-with-a-name-so-long-that-the-hash-is-cut-off-x-7d9c8bx2k9p",
+    ),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_26_each_convention_counts_only_the_requests_of_the_workload() {
+    let mut text = String::new();
+    for (_, counter, labels) in SERIES {
+        for (.., pod) in WORKLOADS {
+            for place in
+                ["cluster='east',namespace='a'", "cluster='west',namespace='a'", "cluster='east',namespace='b'"]
+            {
+                for (labels, per_second) in labels.into_iter().zip([1, 2, 4]) {
+                    for at in (END - 300..=END).step_by(30) {
+                        writeln!(text, "{counter}{{{place},pod='{pod}',{labels}}} {} {at}", at * per_second).unwrap();
+                    }
+                }
+            }
+        }
+    }
+    // The first errors of a running pod count. Those from before a pod's first scrape may be failed readiness probes.
+    for (pod, code, since) in [(0, 200, 300), (0, 500, 60), (1, 503, 60)] {
+        for at in (END - since..=END).step_by(30) {
+            writeln!(text, "http_requests_total{{cluster='east',namespace='a',pod='new-{pod}',code='{code}'}} 7 {at}")
+                .unwrap();
+        }
+    }
+    let dir = TestDir::new("conventions").unwrap();
+    let prometheus = start_backfilled(&dir, &(text.replace('\'', "\"") + "# EOF\n")).await;
+    let sources = sources(config(prometheus.url()));
+    for (convention, ..) in SERIES {
+        for (kind, name, _) in WORKLOADS {
+            assert_eq!(
+                count_requests(&sources, convention, kind, name).await,
+                "120 of 360",
+                "{convention:?} {kind} {name}"
+            );
+        }
+    }
+    assert_eq!(count_requests(&sources, MetricConvention::Prometheus, "StatefulSet", "new").await, "0 of 7");
+}
+
+/// Returns "GOOD of TOTAL". The queries must be batched with those of another cluster.
+async fn count_requests(sources: &Sources, convention: MetricConvention, kind: &str, name: &str) -> String {
+    let pods =
+        pod_name_pattern(&MeasuredWorkload { kind: kind.into(), namespace: "a".into(), name: name.into() }).unwrap();
+    let mut counts = Vec::new();
+    for template in <[_; 2]>::from(convention_queries(convention, MeasuredFrom::Hub)) {
+        let text =
+            template.as_str().replace("{{namespace}}", "a").replace("{{window}}", "120s").replace("{{pods}}", &pods);
+        let queries = ["east", "west"].map(|cluster| Query {
+            text: text.replace("{{cluster}}", cluster),
+            member_pattern: Some(MemberPattern {
+                marked: text.replace("{{cluster}}", MEMBER_MARK),
+                value: cluster.into(),
+            }),
+            ..Query::default()
+        });
+        let single = values(&run_query(sources, &queries[0].text).await)[0];
+        // Without their own text, the queries succeed only as a batch.
+        let queries = queries.map(|query| Query { text: String::new(), ..query });
+        let times = EvalTimes::At(i64::try_from(END).unwrap() * 1000 + 250);
+        let batched = run_queries(
+            sources,
+            &queries.each_ref().map(|query| SourceQuery { source: "central", tenant: "", query, times }),
+        )
+        .await;
+        assert_eq!(values(&batched[0][0]), [single]);
+        counts.push(single.round().to_string());
+    }
+    counts.join(" of ")
+}
