@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+e5ae4352
+    rollout.example.com/release: 0.1.0+04dc2e6e
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -852,7 +852,7 @@ spec:
                     nullable: true
                     properties:
                       count:
-                        description: The number of its crashes that count against the revision.
+                        description: The number of its crashes that count against the revision, or 0 if the agent cannot list the pods.
                         format: int32
                         type: integer
                       message:

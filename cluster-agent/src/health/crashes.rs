@@ -118,6 +118,7 @@ pub async fn list_restarts(
             pod_sets.extend(PodSet::of_workload(&target.namespace, &target.name, &live));
         }
     }
+    pod_sets.extend(footprint.argo_rollouts.iter().filter(|target| may_read(target)).map(PodSet::of_argo_rollout));
     let mut workloads = Vec::new();
     for set in &pod_sets {
         let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
@@ -159,12 +160,14 @@ pub struct Crashes {
     /// The time at which the update started, in Unix seconds.
     applied_at: i64,
     containers: BTreeMap<String, Container>,
+    /// Why the latest list of pods failed.
+    list_error: Option<String>,
 }
 
 impl Crashes {
     /// Starts counting for an update that started at `applied_at`, in Unix seconds.
     pub fn new(applied_at: i64) -> Self {
-        Self { applied_at, containers: BTreeMap::new() }
+        Self { applied_at, containers: BTreeMap::new(), list_error: None }
     }
 
     /// Updates the counts from the pods of each workload. Pods of an earlier template count only once the member
@@ -188,6 +191,12 @@ impl Crashes {
             }
         }
         self.containers = all;
+        self.list_error = None;
+    }
+
+    /// Records that crashes could go unnoticed until the next [`Self::observe`].
+    pub fn record_list_error(&mut self, error: &str) {
+        self.list_error = Some(truncate_message(error));
     }
 
     fn count_crashes(&self, pod: &PodRestarts, seen: &Restarts, counts: bool) -> Container {
@@ -212,10 +221,12 @@ impl Crashes {
         Container { seen: seen.clone(), crashes, was_ready: was_ready || seen.is_ready, is_chronic, is_routine: false }
     }
 
-    /// Describes the worst crash that may still repeat, if there is one.
+    /// Describes the worst crash that may still repeat, or else why one could go unnoticed.
     pub fn describe_recent(&self, now: i64) -> Option<RecentCrash> {
         let suspects = self.containers.values().filter(|container| container.is_suspect(now) && !container.is_routine);
-        let worst = suspects.max_by_key(|container| (container.is_looping(), container.crashes))?;
+        let Some(worst) = suspects.max_by_key(|container| (container.is_looping(), container.crashes)) else {
+            return self.list_error.clone().map(|message| RecentCrash { count: 0, message });
+        };
         Some(RecentCrash { count: worst.crashes, message: truncate_message(&worst.seen.description) })
     }
 

@@ -100,3 +100,12 @@ fn rule_28_old_pods_reboots_and_rare_crashes_do_not_fail_the_revision() {
 fn rule_28_pods_of_the_old_revision_do_not_make_a_crash_loop_routine() {
     assert_eq!(effect(&follow([backing_off(5, 75, 76)], 300, false), 76), "fails");
 }
+
+#[test]
+fn rule_28_pods_that_cannot_be_listed_delay_a_step() {
+    let mut crashes = Crashes::new(APPLIED_AT);
+    crashes.record_list_error("forbidden");
+    assert_eq!(effect(&crashes, 0), "delays");
+    crashes.observe(&[], true, APPLIED_AT);
+    assert_eq!(effect(&crashes, 0), "none");
+}

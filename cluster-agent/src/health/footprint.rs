@@ -26,6 +26,8 @@ pub struct Footprint {
     pub(super) pod_sets: Vec<PodSet>,
     /// The workloads that Argo CD or Flux deploys to this cluster.
     pub(super) managed: Vec<AssignedWorkload>,
+    /// The Argo Rollouts that they deploy to this cluster, each as the Deployment that it stands for.
+    pub(super) argo_rollouts: Vec<AssignedWorkload>,
     /// The namespaces that Argo CD or Flux deploys to.
     namespaces: BTreeSet<String>,
     /// Whether a pod template has no readiness probe.
@@ -45,6 +47,12 @@ impl PodSet {
     pub fn of_workload(namespace: &str, name: &str, live: &Workload) -> Option<Self> {
         let selector = Selector::try_from(live.selector.clone()).ok()?.to_string();
         Some(Self { namespace: namespace.to_owned(), selector, name: name.to_owned(), uid: live.uid.clone() })
+    }
+
+    /// The agent may not read the Rollout, but the names of its `ReplicaSet`s identify its pods.
+    pub fn of_argo_rollout(AssignedWorkload { namespace, name, .. }: &AssignedWorkload) -> Self {
+        let selector = "rollouts-pod-template-hash".to_owned();
+        Self { namespace: namespace.clone(), selector, name: name.clone(), uid: String::new() }
     }
 
     fn of_object(object: &Value) -> Option<Self> {
@@ -87,12 +95,26 @@ impl Footprint {
             _ => "",
         };
         let namespaces = managed_objects(object).map(|[namespace, ..]| namespace).chain([declared]);
-        Self {
+        let mut footprint = Self {
             pod_sets: pod_set.into_iter().collect(),
-            managed: if is_for_other_cluster(object) { Vec::new() } else { managed_workloads(object) },
             namespaces: namespaces.filter(|name| (1..=63).contains(&name.len())).map(str::to_owned).collect(),
             lacks_readiness_probe,
+            ..Self::default()
+        };
+        if !is_for_other_cluster(object) {
+            managed_objects(object).for_each(|managed| footprint.add_managed(managed));
         }
+        footprint
+    }
+
+    fn add_managed(&mut self, [namespace, name, group, kind]: [&str; 4]) {
+        let (list, workload) = match (group, kind) {
+            ("argoproj.io", "Rollout") => {
+                (&mut self.argo_rollouts, to_workload([namespace, name, "apps", "Deployment"]))
+            }
+            _ => (&mut self.managed, to_workload([namespace, name, group, kind])),
+        };
+        list.extend(workload.filter(|workload| list.len() < MAX_MANAGED_WORKLOADS && !list.contains(workload)));
     }
 
     /// Adds the footprint of another object.
@@ -100,6 +122,8 @@ impl Footprint {
         self.pod_sets.extend_from_slice(&other.pod_sets);
         self.managed.extend_from_slice(&other.managed);
         self.managed.truncate(MAX_MANAGED_WORKLOADS);
+        self.argo_rollouts.extend_from_slice(&other.argo_rollouts);
+        self.argo_rollouts.truncate(MAX_MANAGED_WORKLOADS);
         self.namespaces.extend(other.namespaces.iter().take(MAX_NAMESPACES + 1).cloned());
         self.lacks_readiness_probe |= other.lacks_readiness_probe;
     }
@@ -109,10 +133,10 @@ impl Footprint {
     #[must_use]
     pub fn with_listed<'a>(mut self, listed: impl Iterator<Item = &'a MeasuredWorkload>) -> Self {
         for MeasuredWorkload { kind, namespace, name } in listed {
-            let workload = to_workload([namespace, name, "apps", kind]).filter(|_| self.namespaces.contains(namespace));
-            self.managed.extend(workload.filter(|workload| !self.managed.contains(workload)));
+            if self.namespaces.contains(namespace) {
+                self.add_managed([namespace, name, if kind == "Rollout" { "argoproj.io" } else { "apps" }, kind]);
+            }
         }
-        self.managed.truncate(MAX_MANAGED_WORKLOADS);
         self
     }
 
@@ -180,6 +204,18 @@ mod tests {
             name: "web".to_owned(),
         });
         assert_eq!(Footprint::of_object(&release).with_listed(listed.iter()).managed.len(), 1);
+    }
+
+    #[test]
+    fn rule_28_pods_of_an_argo_rollout_in_an_inventory_are_followed() {
+        let entries = json!([{"id": "shop_web_argoproj.io_Rollout"}]);
+        let found = Footprint::of_object(&json!({"status": {"inventory": {"entries": entries}}}));
+        let owns = ["web-5f", "web-db-5f"].map(|owner| {
+            let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner, "uid": "u"});
+            let pod = json!({"metadata": {"labels": {"rollouts-pod-template-hash": "5f"}, "ownerReferences": [owner]}});
+            PodSet::of_argo_rollout(&found.argo_rollouts[0]).owns(&serde_json::from_value(pod).unwrap())
+        });
+        assert_eq!(owns, [true, false]);
     }
 
     #[test]

@@ -107,8 +107,8 @@ async fn alert_rolls_back_canary(playground: &Playground, alertmanager: &Alertma
 async fn older_alerts_hold_until_they_resolve(playground: &Playground, alertmanager: &Alertmanager) {
     apply(playground, &checkout("registry.example.com/checkout:v4", 5)).await;
     wait_for_reason(playground, "checkout", "GateInconclusive").await;
-    fire(alertmanager, "Latency", Some("prod-us-west"), SignedDuration::from_secs(1)).await;
-    fire(alertmanager, "Errors", Some(CANARY), SignedDuration::from_secs(1)).await;
+    fire(alertmanager, "Latency", Some("prod-us-west"), SignedDuration::ZERO).await;
+    fire(alertmanager, "Errors", Some(CANARY), SignedDuration::ZERO).await;
     wait_for_phase(playground, "checkout", Phase::Succeeded).await;
 }
 

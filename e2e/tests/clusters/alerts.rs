@@ -21,6 +21,7 @@ fn checkout(image: &str, canary: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_29_leader_crash_before_rollback_rolls_back_and_alerts_once() {
     let dir = TestDir::new("alerts").unwrap();
     let receiver = Receiver::start().await;

@@ -129,6 +129,7 @@ fn shortened_example(image: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rings_advance_only_while_the_source_accepts_a_token() {
     let dir = TestDir::new("rings").unwrap();
     let fleet = start_fleet(Options::new(dir.path().join("playground"), 4, 1).named(&RINGS).with_prometheus()).await;

@@ -97,7 +97,7 @@ impl TrackedRun {
         let healthy_at = assignment.healthy_at();
         match list_restarts(&applier.client, footprint, |target| applier.policy.check_images(target).is_none()).await {
             Ok(workloads) => self.crashes.observe(&workloads, healthy_at.is_some(), now),
-            Err(error) => tracing::warn!(error = with_causes(&error), "failed to read restart counts"),
+            Err(error) => self.crashes.record_list_error(&with_causes(&error)),
         }
         let is_settled = healthy_at.is_some_and(|at| at.as_second() + SETTLED_SECONDS < now)
             && self.crashes.describe_recent(now).is_none();

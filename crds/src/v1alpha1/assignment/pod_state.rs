@@ -24,7 +24,7 @@ pub enum PodState {
 /// A container of the revision that has crashed and may crash again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecentCrash {
-    /// The number of its crashes that count against the revision.
+    /// The number of its crashes that count against the revision, or 0 if the agent cannot list the pods.
     pub count: i32,
     /// The pod, the container and the exit code.
     #[schemars(length(max = 1024))]

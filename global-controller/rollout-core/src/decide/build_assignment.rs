@@ -182,7 +182,8 @@ fn build_spec(
             let health_check_exprs = run.payload.health_check_exprs.clone();
             let skip_hooks = assigned.fields.is_none()
                 && (run.is_restoring() || accepted_hash(draft, member).as_ref() == Some(&assigned.hash));
-            let metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics);
+            let gate = run.gate_of(draft.inputs.stage_of(run, member, draft.state.members.get(member)));
+            let metrics = gate.iter().flat_map(|gate| &gate.metrics);
             let listed = metrics.map(|metric| &metric.workloads).find(|workloads| !workloads.is_empty());
             let workloads = listed.cloned().unwrap_or_default();
             (None, Some(AssignedManifests { skip_hooks, health_check_exprs, workloads, ..assigned }))

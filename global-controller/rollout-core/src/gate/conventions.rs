@@ -117,3 +117,14 @@ fn replica_set_ending(room: usize) -> Option<String> {
         _ => Some(format!("({whole}|{HASH_CHAR}{{{room}}}){SUFFIX}")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn built_in_query_is_shortened_to_its_selector() {
+        let (_, total) = convention_queries(MetricConvention::Istio, MeasuredFrom::default());
+        assert!(shorten_query(total.as_str()).starts_with("istio_requests_total{"), "{total}");
+    }
+}

@@ -71,6 +71,7 @@ impl RateTest {
         let summary = format!("{rate}, minimum {minimum}, {} requests", requests.total.round());
         let detail = match verdict {
             Verdict::Pass | Verdict::Fail => summary,
+            Verdict::Inconclusive if self.is_falling(window, limits) => format!("{summary}; traffic has just dropped"),
             Verdict::Inconclusive => format!("{summary}; this may be chance or a short burst"),
             Verdict::NoData => format!("{} requests, minRequests is {min_requests}", requests.total.floor()),
         };

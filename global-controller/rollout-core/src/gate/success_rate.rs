@@ -23,6 +23,9 @@ const MEMORY_FAILURES: f64 = 20.0;
 const WARM_UP_LOOKS: f64 = 8.0;
 /// The number of expected requests whose absence shows that the traffic has stopped. The chance of that is exp(-10).
 const SILENCE_REQUESTS: f64 = 10.0;
+/// The fraction of its usual requests below which the traffic of a single series may be stopping. By default, a window
+/// gets there 30s after the last request.
+const FALLING_SHARE: f64 = 0.85;
 /// A fraction of a request that is a rounding error.
 const EPSILON: f64 = 1e-4;
 
@@ -93,6 +96,8 @@ impl RateTest {
         } else if chance < 1.0 {
             // Not even the unluckiest series is expected to look this bad. A delay costs only time.
             (Verdict::Inconclusive, recent)
+        } else if self.is_falling(window, limits) {
+            (Verdict::Inconclusive, window)
         } else {
             (Verdict::Pass, measured)
         }
@@ -116,6 +121,14 @@ impl RateTest {
         } else {
             self.missed = self.usual_total.max(self.missed + self.usual_total * weight);
         }
+    }
+
+    /// Returns whether the traffic has just dropped by more than chance explains. Requests that hang are never counted.
+    pub(super) fn is_falling(&self, window: Requests, limits: RateLimits) -> bool {
+        // Among many series, one always drops. By then, the first members have run the revision for longer.
+        let share = FALLING_SHARE / f64::from(limits.series.max(1)).sqrt();
+        let missing = self.usual_total - window.total;
+        window.total < self.usual_total * share && missing.powi(2) > 2.0 * SILENCE_REQUESTS * self.usual_total
     }
 
     /// Returns whether there have been requests, and no unusually long time without any.

@@ -21,7 +21,12 @@ pub(crate) fn find_recent_crash(run: &Run, state: &RolloutState, inputs: &Inputs
     }
     let (name, crash) = crashes.iter().max_by_key(|(_, crash)| crash.count)?;
     let is_routine = crash.count <= 1 && crashes.len() * ROUTINE_MEMBERS_PER_CRASH <= members;
-    (!is_routine).then(|| format!("a recent crash on cluster {name} may repeat ({})", crash.message))
+    match crash.count {
+        _ if is_routine => None,
+        0 if run.is_finished() => None,
+        0 => Some(format!("crashes on cluster {name} could go unnoticed ({})", crash.message)),
+        _ => Some(format!("a recent crash on cluster {name} may repeat ({})", crash.message)),
+    }
 }
 
 /// Returns a member and a description if more members of a successful run keep crashing than `maxFailures` allows.

@@ -88,6 +88,20 @@ fn rule_23_late_failures_and_late_silence_do_not_pass() {
 }
 
 #[test]
+fn rule_23_drop_in_traffic_delays_the_pass_until_it_has_settled() {
+    for (per_second, reason) in [(0.0, "GateNoData"), (5.0, "done")] {
+        let mut sim = canaries(600, "");
+        sim.start_traffic(&ALL, 50.0, 0.001);
+        sim.run_for(510);
+        sim.start_traffic(&["m1"], per_second, 0.0);
+        sim.run_for(100);
+        assert!(sim.message().contains("traffic has just dropped"), "{}", sim.message());
+        sim.run_for(500);
+        assert_eq!(sim.reason(), reason);
+    }
+}
+
+#[test]
 fn rule_23_undecided_rate_alerts_only_if_that_lasts() {
     let mut sim = canaries(60, "");
     sim.start_traffic(&ALL, 5.0, 0.0055);

@@ -117,7 +117,9 @@ fn rule_28_crash_loop_fails_at_once_before_and_after_the_member_was_healthy() {
 
 #[test]
 fn rule_28_recent_crash_delays_a_step_unless_it_is_routine_for_the_fleet() {
-    for (members, crashes, reason) in [(2, 1, "Measurement"), (20, 1, "done"), (20, 2, "Measurement")] {
+    for (members, crashes, reason) in
+        [(2, 0, "Measurement"), (2, 1, "Measurement"), (20, 1, "done"), (20, 2, "Measurement")]
+    {
         let mut sim = Simulation::with_fleet(members, crate::simulation::Spec::selecting("[{setWeight: 100}]"));
         sim.agents.get_mut("m01").unwrap().recent_crash = Some(crashes);
         sim.settle();
