@@ -8,6 +8,7 @@
 
 pub mod change_log;
 pub mod contention;
+mod deletion;
 pub mod desired;
 pub mod diff;
 mod dry_run;

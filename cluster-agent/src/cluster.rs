@@ -34,13 +34,13 @@ use kube::{Api, Client, Config, Resource};
 use self::limits::LimitError;
 use self::limits::layer::LimitLayer;
 
-/// The timeout of one request. The objects are small, so a slower API server is degraded, and the caller retries.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of one request, with its retries. An overloaded API server queues a request for up to 15s.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of one write to a rollout's objects, including dry runs. The API server waits up to 30s for a webhook,
 /// and then either names the one that timed out or continues without it.
 pub const MUTATION_TIMEOUT: Duration = Duration::from_secs(32);
-/// The connection timeout. A handshake takes a few round trips within the cluster.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The connection timeout. It equals the TLS handshake timeout of client-go.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle time after which a connection is considered dead. API servers send a bookmark on each watch about once a
 /// minute, and this is 1.5 times that interval.
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
@@ -151,9 +151,21 @@ impl Error {
         matches!(self, Self::Status { code: 500.., .. } | Self::Timeout { .. } | Self::TooLarge { .. })
     }
 
+    /// Returns true if the API server is slow or failing, which says nothing about the change.
+    pub fn is_overload(&self) -> bool {
+        matches!(self, Self::Status { code: 408 | 429 | 500.., .. } | Self::Timeout { .. } | Self::Transport { .. })
+            && self.webhook_failure().is_none()
+            && self.schema_mismatch().is_none()
+    }
+
     /// Returns true if this response alone exceeds the [`limits`], whatever else the agent is doing.
     pub fn is_oversized(&self) -> bool {
         matches!(self, Self::TooLarge { source, .. } if source.is_per_response())
+    }
+
+    /// Returns true if a field is invalid, as opposed to denied by an admission webhook or policy.
+    pub fn fails_validation(&self) -> bool {
+        matches!(self, Self::Status { code: 422, causes, .. } if causes.iter().any(|cause| !cause.field.is_empty()))
     }
 
     /// Returns true if the object does not exist.

@@ -267,7 +267,10 @@ impl MemberController {
             tokio::select! {
                 () = lease_watch.lost() => tracing::warn!("lost the Lease; stopping reconciliation"),
                 result = self.run_while_bound(&mut tasks) => if let Err(error) = result {
-                    tracing::warn!(error = with_causes(&error), "failed to take over the cluster; retrying");
+                    // A new cluster does not serve the CRD yet, which the assignment watch logs.
+                    if self.cache.has_synced() || !error.is_not_found() {
+                        tracing::warn!(error = with_causes(&error), "failed to take over the cluster; retrying");
+                    }
                     self.problems.fail(ProblemReason::BindingFailed, with_causes(&error));
                 },
             }

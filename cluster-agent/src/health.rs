@@ -136,7 +136,7 @@ fn message(workload: &Workload, healthy: bool) -> String {
         Strategy::Rolling | Strategy::OnDelete => format!("{updated} of {desired} pods updated, {available} available"),
     };
     let old = total - desired.max(updated);
-    let old = if old > 0 { format!(", {old} pending termination") } else { String::new() };
+    let old = if old > 0 { format!(", counting {old} old") } else { String::new() };
     let cause = primary_cause(workload).filter(|_| !healthy);
     let cause = cause.map_or_else(String::new, |cause| format!("; {cause}"));
     format!("{counts}{old}{excluded}{cause}")
@@ -178,7 +178,7 @@ mod tests {
                     "an old pod is left",
                     &[("  replicas: 3\n  updated", "  replicas: 4\n  updated")],
                     false,
-                    "3 of 3 pods updated, 3 available, 1 pending termination",
+                    "3 of 3 pods updated, 3 available, counting 1 old",
                 ),
                 (
                     "stuck",

@@ -14,6 +14,7 @@
 mod api;
 mod common;
 mod crd;
+pub mod deletion;
 pub mod permissions;
 mod protocol;
 mod v1alpha1;
@@ -32,13 +33,13 @@ pub use api::runs::{
 };
 pub use common::api_level::{
     AGENT_API_LEVEL, CHANGE_LOG_API_LEVEL, CHECKS_API_LEVEL, FIELDS_API_LEVEL, FIRST_API_LEVEL, HUB_API_LEVEL,
-    MANIFESTS_API_LEVEL, PACKAGES_API_LEVEL,
+    PACKAGES_API_LEVEL,
 };
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
 pub use common::parsed_size::parsed_size;
-pub use common::text::{LOG_HINT, one_line, shorten_message, truncate_middle};
+pub use common::text::{LOG_HINT, one_line, shorten_message, strip_log_hints, truncate_middle};
 pub use common::time::{micro_time_from_millis, millis_from_time, time_from_millis};
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};
 pub use protocol::binding::*;
@@ -66,8 +67,8 @@ pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
 pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
 pub use v1alpha1::assignment::{
-    AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RolloutAssignment,
-    RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,
+    AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RetainedObjects,
+    RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, WorkloadObservation,
 };
 pub use v1alpha1::canary::{Approval, Canary, Step};
 pub use v1alpha1::duration::{MAX_DURATION_SECONDS, ParseSecondsError, Seconds};

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+1254e219
+    rollout.example.com/release: 0.1.0+cb5545a2
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -2461,7 +2461,7 @@ spec:
                 nullable: true
                 type: string
               clusters:
-                description: The clusters that need attention, followed by those that are partially updated. At most 50.
+                description: The clusters that need attention, followed by those that are partially updated or have retained objects. At most 50.
                 items:
                   description: A cluster that needs attention.
                   properties:

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+04dc2e6e
+    rollout.example.com/release: 0.1.0+09b4dcb7
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -173,11 +173,6 @@ spec:
                 description: The manifests or fields to apply. Mutually exclusive with workload.
                 nullable: true
                 properties:
-                  bundled:
-                    description: |-
-                      Whether the objects come from an artifact and are therefore not listed in objects. The agent fetches them from the
-                      hub and stores them in its namespace. Defaults to false.
-                    type: boolean
                   fields:
                     description: Individual fields to set on an existing object, instead of applying objects.
                     nullable: true
@@ -299,56 +294,6 @@ spec:
                       - current
                       type: object
                     maxItems: 32
-                    type: array
-                  objects:
-                    description: The objects, with overrides applied. Empty for Rollback and Withdraw. At most 100.
-                    items:
-                      properties:
-                        apiVersion:
-                          description: The API group and version of the object.
-                          maxLength: 317
-                          type: string
-                        kind:
-                          description: The kind of the object.
-                          maxLength: 63
-                          type: string
-                        metadata:
-                          description: The metadata of the object.
-                          properties:
-                            annotations:
-                              additionalProperties:
-                                maxLength: 262144
-                                type: string
-                              description: The annotations of the object.
-                              maxProperties: 4096
-                              type: object
-                            creationTimestamp:
-                              description: Must be omitted or null.
-                              maxLength: 64
-                              type: string
-                            labels:
-                              additionalProperties:
-                                maxLength: 262144
-                                type: string
-                              description: The labels of the object.
-                              maxProperties: 4096
-                              type: object
-                            name:
-                              description: The name of the object.
-                              maxLength: 253
-                              type: string
-                            namespace:
-                              description: The namespace of the object. Omit it for cluster-scoped kinds.
-                              maxLength: 63
-                              type: string
-                          type: object
-                          x-kubernetes-preserve-unknown-fields: true
-                      required:
-                      - apiVersion
-                      - kind
-                      type: object
-                      x-kubernetes-preserve-unknown-fields: true
-                    maxItems: 100
                     type: array
                   overrides:
                     description: The zero-based indexes of the rollout's overrides that apply to this cluster. At most 32.
@@ -800,6 +745,9 @@ spec:
                     description: The workload's metadata.generation.
                     format: int64
                     type: integer
+                  hasDeletedObjects:
+                    description: Whether an object that the agent applied for an earlier revision has been deleted. Set only for Observe.
+                    type: boolean
                   healthy:
                     description: Whether the workload is healthy according to its own status.
                     type: boolean
@@ -862,6 +810,21 @@ spec:
                     required:
                     - count
                     - message
+                    type: object
+                  retained:
+                    description: What the agent has left in place to protect data.
+                    nullable: true
+                    properties:
+                      message:
+                        description: The names of the objects.
+                        maxLength: 1024
+                        type: string
+                      runsRejectedRevision:
+                        description: Whether one of them still runs the revision that is being rolled back.
+                        type: boolean
+                    required:
+                    - message
+                    - runsRejectedRevision
                     type: object
                   rewritten:
                     additionalProperties:

@@ -105,6 +105,7 @@ data:
     store:
       cluster: "rollout"
       statefulSet: global-controller
+      electionTimeoutMillis: 1000
       replicas:
       - id: global-controller-0
         number: 1
@@ -643,7 +644,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 8aeac8172bba48cb8797f538c57322a205d94ef863f28bd436b246a9178462df
+        checksum/config: 7ed5c13ef17e396fd8e57875febdd245cd19c050db1077240003471b2e0b8855
         kubectl.kubernetes.io/default-container: global-controller
       labels:
         app.kubernetes.io/name: global-controller
@@ -703,7 +704,7 @@ spec:
           limits:
             memory: 1Gi
           requests:
-            cpu: 100m
+            cpu: 250m
             memory: 256Mi
         securityContext:
           allowPrivilegeEscalation: false

@@ -60,6 +60,12 @@ rules:
 - apiGroups:
   - ''
   resources:
+  - persistentvolumeclaims
+  verbs:
+  - list
+- apiGroups:
+  - ''
+  resources:
   - events
   verbs:
   - list
@@ -203,6 +209,7 @@ rules:
   - leases
   verbs:
   - get
+  - patch
   - update
 - apiGroups:
   - coordination.k8s.io
@@ -312,7 +319,7 @@ spec:
         - --identity=$(POD_NAME)
         - --log-format=json
         - --controller-namespace=rollout-system
-        - --manifests={"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false}
+        - --manifests={"cluster":{"rbacEscalation":false,"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false}
         - --analysis-jobs={"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]}
         - --analysis-web=false
         env:
@@ -369,7 +376,7 @@ spec:
           limits:
             memory: 256Mi
           requests:
-            cpu: 20m
+            cpu: 100m
             memory: 64Mi
         securityContext:
           allowPrivilegeEscalation: false
@@ -548,7 +555,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   annotations:
-    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false,"rbacEscalation":false},"workloads":{"namespaces":[]}}'
+    rollout.example.com/values: '{"analysis":{"jobs":{"enabled":false,"secrets":[],"serviceAccounts":[],"unrestrictedNamespaces":[]},"web":{"enabled":false}},"manifests":{"cluster":{"rbacEscalation":false,"rules":[]},"createNamespaces":false,"namespaced":[],"podSecurityLabels":false},"workloads":{"namespaces":[]}}'
   labels:
     app.kubernetes.io/name: cluster-agent
     app.kubernetes.io/part-of: rollout

@@ -13,3 +13,6 @@ pub(crate) mod logging;
 pub(crate) mod metrics;
 pub(crate) mod promql;
 pub(crate) mod records;
+
+/// The timeout of one request to the hub's API server, with its retries. An overloaded one queues a request for up to 15s.
+pub(crate) const HUB_REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);

@@ -131,6 +131,8 @@ pub struct Store {
     pub replicas: Vec<ReplicaConfig>,
     /// If true, a replica with an empty data directory waits to be added to an existing store.
     pub join: bool,
+    /// The Raft tick, a tenth of the election timeout.
+    pub tick: std::time::Duration,
     /// The `StatefulSet` in the hub's namespace that runs the replicas. If set, store membership follows its scale.
     pub stateful_set: Option<String>,
     /// The etcd backend. If `None`, the replicas form an embedded store.
@@ -240,6 +242,7 @@ impl Config {
         problems.require(crds::is_dns_label(&hub.member), "hub.member", || {
             format!("'{}' must be the name of a MemberCluster", hub.member)
         });
+        let tick = parse_tick(store.election_timeout_millis, &mut problems);
         check_replicas(&replicas, store.join, etcd.is_some(), &mut problems);
         if let Some(set) = &store.stateful_set {
             problems.require(stateful_set::matches_pods(set, &replicas), "store.statefulSet", || {
@@ -271,6 +274,7 @@ impl Config {
                 cluster: store.cluster,
                 replicas,
                 join: store.join,
+                tick,
                 stateful_set: store.stateful_set,
                 etcd,
                 history,
@@ -280,6 +284,14 @@ impl Config {
             log_format: log.format,
         })
     }
+}
+
+fn parse_tick(election_timeout_millis: Option<u64>, problems: &mut Problems) -> std::time::Duration {
+    let Some(millis) = election_timeout_millis else { return store::Config::TICK };
+    problems.require((200..=5000).contains(&millis), "store.electionTimeoutMillis", || {
+        format!("{millis} must be from 200 to 5000")
+    });
+    std::time::Duration::from_millis(millis / 10)
 }
 
 fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, problems: &mut Problems) {
@@ -362,6 +374,7 @@ struct StoreSection {
     replicas: Vec<ReplicaSection>,
     #[serde(default)]
     join: bool,
+    election_timeout_millis: Option<u64>,
     stateful_set: Option<String>,
     etcd: Option<etcd::Section>,
     #[serde(default)]

@@ -43,7 +43,7 @@ pub(crate) struct Context {
     pub clock_skewed: watch::Sender<bool>,
     /// The queue of Events for the hub.
     pub events: EventQueue,
-    /// The stored payloads, for streams, webhooks and the dashboard.
+    /// The stored payloads, for agents and the dashboard.
     pub payloads: Arc<PayloadCache>,
     /// Pulls artifacts from registries.
     pub artifacts: Arc<ArtifactPuller>,
@@ -84,7 +84,6 @@ impl Context {
             hub: Arc::clone(&self.caches.hub),
             mirror: Arc::clone(&self.caches.mirror),
             store: self.store.clone(),
-            payloads: Arc::clone(&self.payloads),
         }
     }
 

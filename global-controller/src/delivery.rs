@@ -22,14 +22,12 @@ use crate::cache::hub::annotations::variable_annotations;
 use crate::cache::mirror::Mirror;
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::clock;
-use manifests::PayloadCache;
 
-/// Where streams and webhooks read committed assignments, their manifests and their recipients.
+/// Where streams and webhooks read committed assignments and their recipients.
 pub(crate) struct AssignmentSource {
     pub hub: Arc<SharedHub>,
     pub mirror: Arc<SharedMirror>,
     pub store: Store,
-    pub payloads: Arc<PayloadCache>,
 }
 
 /// Returns the minimum epoch that an assignment needs to be sent. After a restore from backup, the embedded store's own

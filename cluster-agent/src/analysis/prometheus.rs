@@ -9,9 +9,8 @@ use crds::QueryResult;
 use prometheus_query::{
     Address, EvalTimes, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query, with_causes,
 };
+use reqwest::Client;
 use reqwest::header::{HeaderMap, HeaderValue};
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client};
 use tokio::sync::Mutex;
 
 /// The connection timeout within the cluster.
@@ -45,6 +44,8 @@ enum Error {
     TooLarge(PathBuf),
     #[error("token in '{0}' is not a valid header value")]
     Token(PathBuf),
+    #[error("failed to load the certificates")]
+    Certificates(#[from] client_tls::Error),
     #[error("failed to build the client")]
     Client(#[from] reqwest::Error),
 }
@@ -110,13 +111,8 @@ impl PrometheusProvider {
 }
 
 fn build_client(prometheus: &MemberPrometheus, ca_bundle: Option<&[u8]>) -> Result<Client, Error> {
-    // Do not follow redirects, which could leak the token.
-    let mut builder = Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIMEOUT);
-    // Plain HTTP must work without a system trust store.
-    let ca_bundle = ca_bundle.or((!prometheus.url.is_https()).then_some(&[]));
-    if let Some(pem) = ca_bundle {
-        builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem)?);
-    }
+    let builder =
+        client_tls::server_client(prometheus.url.is_https(), ca_bundle, None)?.connect_timeout(CONNECT_TIMEOUT);
     Ok(builder.default_headers(prometheus.headers.clone()).build()?)
 }
 

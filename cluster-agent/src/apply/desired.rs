@@ -3,6 +3,7 @@
 pub(super) mod fields;
 pub(super) mod normalize;
 pub(super) mod order;
+pub(super) mod preserve;
 
 use crds::{Hook, Intent, Manifest, ObjectRef, Substitution, short_sha256};
 use serde_json::Value;

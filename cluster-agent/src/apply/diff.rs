@@ -4,7 +4,8 @@ pub(super) mod completed_jobs;
 
 use std::collections::BTreeMap;
 
-use crds::{Intent, ObjectRef, OnDrift, WorkloadObservation};
+use crds::deletion::may_own_data;
+use crds::{Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
 use serde_json::Value;
 
 use super::desired::{DesiredObject, DesiredObjects};
@@ -12,7 +13,7 @@ use super::field_set::{FieldSet, owner_of};
 use super::snapshot::{ManifestState, SavedObject, id};
 use crate::apply::contention::{MAX_REVERTS, WINDOW};
 use crate::apply::state_machine::LiveState;
-use crate::cluster::assignment::Assignment;
+use crate::cluster::assignment::{Assignment, truncate_message};
 use crate::cluster::scale::ReplicasPath;
 use crate::cluster::workload::Workload;
 use crate::common::packed::PackedJson;
@@ -74,6 +75,13 @@ impl ManifestDiff<'_> {
     pub fn capture_for_rollback(&self) -> Vec<SavedObject> {
         let mut saved_objects = self.capture_current();
         for saved in &mut saved_objects {
+            if saved.fields.is_none()
+                && let Some(applied) = self.state.last_applied.iter().find(|other| other.object.is_same(&saved.object))
+            {
+                // Someone has deleted an object of the accepted revision.
+                saved.clone_from(applied);
+                continue;
+            }
             // A pruned object may be deleted, and a rollback must recreate it with the same replica count.
             if self.desired.to_prune.iter().any(|object| object.is_same(&saved.object)) {
                 // The object also needs the fields that an earlier rollback restored.
@@ -194,7 +202,22 @@ impl ManifestDiff<'_> {
         };
         let mut not_ready_objects: Vec<(bool, String)> = self.desired.objects.iter().filter_map(not_ready).collect();
         not_ready_objects.sort_by_key(|(is_failed, _)| !is_failed);
-        not_ready_objects.into_iter().map(|(_, text)| text).collect()
+        let retained = self.find_running_retained().map(|object| {
+            format!("{object} was retained and still runs the rejected revision; save its data, then delete it or scale it to zero")
+        });
+        retained.into_iter().chain(not_ready_objects.into_iter().map(|(_, text)| text)).collect()
+    }
+
+    /// Returns an object that the rejected revision added, that the rollback could not delete, and that may run pods.
+    fn find_running_retained(&self) -> Option<&ObjectRef> {
+        let added =
+            self.state.retained.iter().filter(|object| self.state.was_missing(Some(&self.desired.hash), object));
+        added.filter(|object| object.serves_requests() || object.is_cron_job() || may_own_data(object)).find(|object| {
+            let live = self.live_objects.value(object);
+            live.is_some_and(|live| {
+                live["spec"]["replicas"] != 0 && (!object.is_cron_job() || live["spec"]["suspend"] != true)
+            })
+        })
     }
 
     /// Returns true if there are objects that serve requests, and all of them have zero replicas.
@@ -224,6 +247,13 @@ impl ManifestDiff<'_> {
         if omitted > 0 {
             parts.push(format!("and {omitted} more"));
         }
+        parts.extend(self.describe_retained());
+        parts.join("; ")
+    }
+
+    fn describe_retained(&self) -> Option<String> {
+        let targets = &self.desired.objects;
+        let mut parts = Vec::new();
         let retained = self.state.retained.iter().filter(|object| self.live_objects.get(object).is_some());
         let names: Vec<String> = retained.map(ToString::to_string).collect();
         if !names.is_empty() {
@@ -233,8 +263,17 @@ impl ManifestDiff<'_> {
             let existed = snapshot.objects.iter().filter(|saved| saved.fields.is_some()).map(|saved| &saved.object);
             let excluded = existed.filter(|object| !targets.iter().any(|target| target.object.is_same(object)));
             parts.extend(excluded.take(MAX_LISTED).map(|object| format!("not restored: {object}")));
+            let widened = targets.iter().filter(|target| !target.is_field_patch).filter(|target| {
+                let saved = self.state.saved(&target.object).and_then(|saved| saved.fields.as_ref());
+                saved != target.fields.as_ref().map(|(_, values)| values)
+            });
+            parts.extend(
+                widened
+                    .take(MAX_LISTED)
+                    .map(|target| format!("{} keeps its newer fields, which may hold data", target.object)),
+            );
         }
-        parts.join("; ")
+        (!parts.is_empty()).then(|| truncate_message(&parts.join("; ")))
     }
 }
 
@@ -276,7 +315,8 @@ impl LiveState for ManifestDiff<'_> {
         let is_healthy_or_held = |(target, live): (&DesiredObject, Option<&LiveObject>)| {
             is_healthy((target, live)) || live.is_some_and(|live| matches!(live.readiness, Readiness::Held(_)))
         };
-        let healthy = live_objects().all(is_healthy);
+        let runs_rejected = self.find_running_retained().is_some();
+        let healthy = !runs_rejected && live_objects().all(is_healthy);
         // A Job that was deleted after completing counts as ready.
         let is_completed_job = |target: &DesiredObject, live: Option<&LiveObject>| {
             live.is_none() && self.is_object_in_sync(target) && self.job_failure(target).is_none()
@@ -297,10 +337,20 @@ impl LiveState for ManifestDiff<'_> {
                 && live_objects().any(|(_, live)| live.is_some())
                 && live_objects().all(|(target, live)| live.is_some() || target.object.group().is_empty()),
             partial: healthy && live_objects().any(|(_, live)| live.is_some_and(|live| live.is_partial)),
+            retained: self
+                .describe_retained()
+                .map(|message| Box::new(RetainedObjects { message, runs_rejected_revision: runs_rejected })),
             outdated_pods: live_objects()
                 .filter(|(target, live)| target.object.group() == "apps" && !has_readiness(*live, &Readiness::Ready))
                 .filter_map(|(_, live)| Workload::from_json(&live?.value.unpack()))
                 .any(|workload| has_outdated_pods(&workload)),
+            has_deleted_objects: is_observing
+                && self.state.last_applied.iter().any(|applied| {
+                    self.live_objects
+                        .0
+                        .iter()
+                        .any(|(object, live)| live.is_none() && object.is_same(&applied.object) && !object.is_secret())
+                }),
             unchecked: to_i32(unchecked),
             snapshot: is_observing.then(|| id(&self.capture_current())),
             ..WorkloadObservation::default()
@@ -308,7 +358,7 @@ impl LiveState for ManifestDiff<'_> {
         Health {
             observation,
             message: self.health_message(ready, unchecked),
-            awaits_pod_deletion: !healthy && live_objects().all(is_healthy_or_held),
+            awaits_pod_deletion: !healthy && !runs_rejected && live_objects().all(is_healthy_or_held),
             cause: self.not_ready_messages().into_iter().next().filter(|_| !healthy),
         }
     }

@@ -6,6 +6,7 @@ pub(crate) mod staged;
 
 use std::collections::BTreeMap;
 
+use crds::deletion::{FORCE_ANNOTATION, Retention, allows_replacement};
 use crds::{ObjectRef, OnDrift};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
@@ -47,6 +48,8 @@ pub(super) struct DryRunResults {
     pub(super) adoptions: BTreeMap<ObjectRef, PlannedAdoption>,
     /// Objects that the API server may accept once their dependencies in this change are applied.
     pub(super) pending: Vec<PendingObject>,
+    /// Objects that are deleted and created, because an immutable field changes.
+    pub(super) replacements: Vec<ObjectRef>,
     /// Messages about field ownership conflicts.
     conflicts: Vec<String>,
     /// Messages about objects that the API server rejected.
@@ -68,6 +71,7 @@ struct DryRunResult {
     pending: Option<PendingObject>,
     conflicts: Option<String>,
     rejected: Option<String>,
+    is_replaced: bool,
 }
 
 impl Applier {
@@ -83,7 +87,7 @@ impl Applier {
         let pending = unreadable.filter_map(|(object, error)| ctx.pending_object(object, error)).collect();
         let irreversible = if needs_dry_run { self.preflight_rollback(ctx, &targets).await? } else { Vec::new() };
         let mut results = DryRunResults { pending, ..DryRunResults::default() };
-        for (target, DryRunResult { predicted, adoption, pending, conflicts, rejected }) in
+        for (target, DryRunResult { predicted, adoption, pending, conflicts, rejected, is_replaced }) in
             targets.into_iter().zip(responses)
         {
             // A missing object has nothing to diff against.
@@ -93,6 +97,7 @@ impl Applier {
             if let Some(adoption) = adoption {
                 results.adoptions.insert(target.object.clone(), adoption);
             }
+            results.replacements.extend(is_replaced.then(|| target.object.clone()));
             results.pending.extend(pending);
             results.conflicts.extend(conflicts);
             results.rejected.extend(rejected);
@@ -143,6 +148,11 @@ impl Applier {
             result => result?,
         }
         let live = ctx.live_objects.value(object);
+        if object.kind == "StatefulSet"
+            && let Some(reason) = live.as_ref().and_then(|live| Retention::of_scaling(live, &target.manifest.unpack()))
+        {
+            return Ok(DryRunResult { rejected: Some(format!("{object}: {reason}")), ..DryRunResult::default() });
+        }
         if let Some(live) = &live
             && let Some(patched) = target.patch(live)
         {
@@ -237,6 +247,14 @@ impl Applier {
             {
                 Ok(Some(PackedJson::new(predicted_new)))
             }
+            // The manifest is valid as a new object, but not as an update. For a Pod, that is not known.
+            (Err(error), Some(_))
+                if error.fails_validation()
+                    && target.object.kind != "Pod"
+                    && ctx.pending_object(&target.object, &error).is_none() =>
+            {
+                return self.plan_replacement(target, live, &error).await;
+            }
             (response, _) => response.map(Some),
         };
         // 6. Build the result: the prediction or rejection, the conflict messages and the adoption plan.
@@ -260,6 +278,24 @@ impl Applier {
             removes_content: !adoption.stale_fields.is_empty(),
         });
         Ok(result)
+    }
+
+    async fn plan_replacement(
+        &self,
+        target: &DesiredObject,
+        live: &Value,
+        error: &cluster::Error,
+    ) -> Result<DryRunResult, Error> {
+        let rejection = rejections::rejection_message(&target.object, error).unwrap_or_default();
+        let rejected = match self.check_replacement(&target.object, live).await {
+            Ok(()) if allows_replacement(&target.manifest.unpack()) => None,
+            Ok(()) => Some(format!(
+                "{rejection}; to replace the object, annotate its manifest with {FORCE_ANNOTATION}: enabled"
+            )),
+            Err(Error::NotAllowed(reason)) => Some(format!("{rejection}; {reason}")),
+            Err(error) => return Err(error),
+        };
+        Ok(DryRunResult { is_replaced: rejected.is_none(), rejected, ..DryRunResult::default() })
     }
 }
 
@@ -413,7 +449,7 @@ mod tests {
     use crate::testing::objects::manifest_assignment;
 
     fn assignment_with(intent: Intent, on_drift: OnDrift, outcome: ReportOutcome) -> Assignment {
-        let mut spec = manifest_assignment(&[]).spec;
+        let mut spec = manifest_assignment().spec;
         (spec.intent, spec.on_drift) = (intent, on_drift);
         Assignment::from_object(&with_status(&spec, outcome, None))
     }

@@ -2,9 +2,9 @@
 
 pub(super) mod rejections;
 
-use crds::{Intent, ObjectRef, OnDrift};
+use crds::{Intent, ObjectRef, OnDrift, PodState, ReportOutcome, WorkloadObservation};
 
-use crate::apply::state_machine::Assessment;
+use crate::apply::state_machine::{Assessment, assess_error, build_assessment};
 use crate::cluster;
 use crate::cluster::assignment::Assignment;
 use crate::common::logging::with_causes;
@@ -63,6 +63,33 @@ impl Error {
             Self::Bundle(_) => true,
             _ => false,
         }
+    }
+
+    /// Returns true if the API server or the hub is slow or failing, which says nothing about the change.
+    pub(super) fn is_overload(&self) -> bool {
+        match self {
+            Self::Cluster(error) | Self::Object { source: error, .. } => error.is_overload(),
+            Self::Bundle(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Builds the assessment for this error. Overload is no rejection, and fails a healthy member only at its progress
+    /// deadline, like any disruption.
+    pub(crate) fn assess(&self, assignment: &Assignment, workload: Option<WorkloadObservation>) -> Assessment {
+        let message = with_causes(self);
+        if assignment.spec.intent == Intent::Observe {
+            let outcome = if self.is_overload() { ReportOutcome::Progressing } else { ReportOutcome::Rejected };
+            return Assessment {
+                cause: Some(message.clone()),
+                ..build_assessment(assignment, workload, outcome, message)
+            };
+        }
+        let mut workload = workload.unwrap_or_default();
+        if self.is_overload() && assignment.healthy_at().is_some() {
+            workload.pod_state.get_or_insert(PodState::Disrupted);
+        }
+        assess_error(assignment, workload, message)
     }
 
     /// Returns the metric label value.
@@ -218,10 +245,10 @@ pub(super) fn should_report(assignment: &Assignment, error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crds::{Fence, ReportOutcome, RolloutAssignmentStatus};
+    use crds::{Fence, RolloutAssignmentStatus};
 
     use super::*;
-    use crate::apply::state_machine::{self, assess_error};
+    use crate::apply::state_machine::{self};
     use crate::cluster::assignment::fixtures::accepted;
     use crate::testing::objects;
 
@@ -238,7 +265,7 @@ mod tests {
     }
 
     fn assignment_with(intent: Intent) -> Assignment {
-        let mut spec = objects::manifest_assignment(&[]).spec;
+        let mut spec = objects::manifest_assignment().spec;
         (spec.intent, spec.on_deadline) = (intent, crds::OnDeadline::Rollback);
         Assignment::from_object(&accepted(&spec, None))
     }
@@ -294,13 +321,27 @@ mod tests {
         assert!(should_report(&assignment, &failed(500)));
         let message = "ConfigMap shop/a: failed to apply an object: failed calling webhook (500)";
         assert_eq!(SyncError::Failed(failed(500)).message(), message);
-        let assessment = assess_error(&assignment, crds::WorkloadObservation::default(), "failed".to_owned());
+        let assessment = assess_error(&assignment, WorkloadObservation::default(), "failed".to_owned());
         let actual = (assessment.outcome, assessment.message.as_str(), assessment.starts_rollback);
         assert_eq!(actual, (ReportOutcome::Progressing, "failed", false));
         assignment.is_overdue = true;
         assert!(should_report(&assignment, &failed(409)) && should_report(&assignment, &failed(500)));
-        let assessment = assess_error(&assignment, crds::WorkloadObservation::default(), "failed".to_owned());
+        let assessment = assess_error(&assignment, WorkloadObservation::default(), "failed".to_owned());
         assert_eq!((assessment.outcome, assessment.starts_rollback), (ReportOutcome::Progressing, true));
+    }
+
+    #[test]
+    fn rule_28_overload_is_neither_a_rejection_nor_a_pod_failure() {
+        let timeout = cluster::Error::Timeout { operation: "read", within: cluster::REQUEST_TIMEOUT };
+        let observe = assignment_with(Intent::Observe);
+        let mut healthy = assignment_with(Intent::Apply);
+        let healthy_at = Some(crds::time_from_millis(0));
+        healthy.status = Some(RolloutAssignmentStatus { fence: healthy.spec.fence, healthy_at, ..Default::default() });
+        for error in [timeout, cluster::api_error(429, ""), cluster::api_error(500, "etcd")].map(Error::from) {
+            assert_eq!(error.assess(&observe, None).outcome, ReportOutcome::Progressing);
+            assert_eq!(error.assess(&healthy, None).workload.unwrap().pod_state, Some(PodState::Disrupted));
+        }
+        assert_eq!(failed(500).assess(&observe, None).outcome, ReportOutcome::Rejected);
     }
 
     #[test]

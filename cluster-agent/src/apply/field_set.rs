@@ -85,6 +85,14 @@ impl FieldSet {
         self
     }
 
+    /// Returns the top-level fields of a manifest, apart from its metadata, each as a whole.
+    pub(super) fn content_of(manifest: &Value) -> Self {
+        let names =
+            manifest.as_object().into_iter().flat_map(|fields| fields.keys()).filter(|name| *name != "metadata");
+        let fields = names.map(|name| Self::atomic(&FieldPath(vec![PathStep::Field(name.clone())])));
+        fields.fold(Self::default(), |all, field| all.union(&field)).without_identity()
+    }
+
     /// Returns a set that contains one atomic field.
     pub(super) fn atomic(path: &FieldPath) -> Self {
         let field = Self { is_member: true, atomic: true, children: BTreeMap::new() };

@@ -6,6 +6,7 @@ mod hooks;
 mod inherit;
 mod permissions;
 mod read;
+mod replace;
 mod secrets;
 mod unreadable;
 mod write;
@@ -19,14 +20,13 @@ use crds::{
 use serde_json::Value;
 
 pub use self::read::RolloutObjects;
-use super::desired::{desired_state, fields};
+use super::desired::{desired_state, fields, preserve};
 use super::dry_run::DryRunResults;
 use super::errors::{self, Error, Rejection, SyncError};
 use super::state_machine::{self, Assessment, LiveState as _, NextStep, SCHEMA_PRUNED};
-use super::{Applier, SyncContext, SyncResult, images, policy};
+use super::{Applier, SyncContext, SyncResult, images, policy, prune};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::workload::Workload;
-use crate::common::logging::with_causes;
 use crate::health::inspector;
 
 /// Requeue delay while waiting for a new kind. The API server serves it shortly after its CRD is created, without a
@@ -85,7 +85,7 @@ impl Applier {
             }
             Err(SyncError::Rejected(rejection)) => Ok(self.reject(assignment, Some(without_snapshot()), &rejection)),
             Err(SyncError::Failed(error)) if errors::should_report(assignment, &error) => {
-                let assessment = state_machine::assess_error(assignment, without_snapshot(), with_causes(&error));
+                let assessment = error.assess(assignment, Some(without_snapshot()));
                 Ok(SyncResult { error: (!assessment.starts_rollback).then_some(error), ..assessment.into() })
             }
             Err(SyncError::Failed(error)) => Err(error),
@@ -118,10 +118,18 @@ impl Applier {
         desired.exclude_taken_over(&stored.state, |object| {
             self.belongs_to_other_rollout(assignment, object, live_objects.value(object).as_ref())
         });
+        desired.to_prune.retain(|object| !prune::is_still_retained(object, &stored.state, &live_objects));
         fields::resolve_images(assignment, &mut desired, &live_objects).map_err(Rejection::Invalid)?;
         let is_applied = assignment.applied_hash() == Some(&desired.hash);
+        let is_earlier_state = desired.is_rollback || assignment.spec.manifests.iter().any(|all| all.skip_hooks);
+        if desired.is_rollback {
+            desired.objects.retain(|target| !replace::is_replaced_job(&target.object, &stored.state, &live_objects));
+        }
         for target in &mut desired.objects {
             target.replicas = self.kinds.replicas_path(&target.object);
+            if is_earlier_state {
+                preserve::keep_additions(target, &live_objects);
+            }
             if is_applied && let Some(live) = &live_objects.value(&target.object) {
                 target.leave_replicas_to_autoscaler(live);
             }
@@ -258,6 +266,8 @@ impl Applier {
         if assessment.outcome == ReportOutcome::Healthy && needs_prune && assignment.spec.on_drift == OnDrift::Repair {
             let prune_error = match self.prune_all(ctx).await {
                 Err(sync_error) if sync_error.is_fatal() => return Err(sync_error),
+                // The gate must test the removal.
+                Err(SyncError::Failed(error)) if error.is_overload() => return Err(error.into()),
                 pruned => pruned.err().map(|sync_error| sync_error.message()),
             };
             let assessment = match state_machine::next_step(assignment, &ctx.diff()) {

@@ -172,7 +172,7 @@ impl Policy {
     /// Returns true if the object's content can grant privileges, so that [`Self::check_change`] must see each write.
     pub fn restricts_content(&self, object: &ObjectRef) -> bool {
         (is_namespace(object) && !self.manifests.pod_security_labels)
-            || (object.group() == rbac::GROUP && !self.manifests.rbac_escalation)
+            || (object.group() == rbac::GROUP && !self.manifests.allows_escalation(object))
     }
 
     /// Checks the change of an object from `live` to `next`. For a binding, `role` is the role that
@@ -201,22 +201,19 @@ impl Policy {
             ));
         }
         let escalation = rbac::find_escalation(object, next, role, &self.manifests)?;
-        Some(format!(
-            "{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}",
-            self.manifests_value("rbacEscalation")
-        ))
+        Some(format!("{object}: {escalation}; enable {} to allow it; {COMMAND_HINT}", self.escalation_value(object)))
     }
 
     /// Checks that [`Self::check_change`] would let a rollback restore `live`, the current content of an object. `role`
     /// is as for that function.
     pub fn check_restore(&self, object: &ObjectRef, live: &Value, role: Option<&Value>) -> Option<String> {
-        if object.group() != rbac::GROUP || self.manifests.rbac_escalation {
+        if object.group() != rbac::GROUP || self.manifests.allows_escalation(object) {
             return None;
         }
         let escalation = rbac::find_escalation(object, live, role, &self.manifests)?;
         Some(format!(
             "{object}: a rollback could not restore the existing object, because {escalation}; change the object by hand first, or enable {}",
-            self.manifests_value("rbacEscalation")
+            self.escalation_value(object)
         ))
     }
 
@@ -248,6 +245,13 @@ impl Policy {
         (is_hub_namespace && !is_agent_pod_namespace && !namespace.is_empty()).then(|| {
             format!("{object}: namespace '{namespace}' is reserved for the hub's components; use another namespace")
         })
+    }
+
+    fn escalation_value(&self, object: &ObjectRef) -> String {
+        match object.namespace.as_str() {
+            "" => self.manifests_value("cluster.rbacEscalation"),
+            namespace => self.manifests_value(&format!("namespaced[{namespace}].rbacEscalation")),
+        }
     }
 
     fn jobs_value(&self, key: &str) -> String {

@@ -4,23 +4,27 @@ mod in_use;
 mod orphan;
 
 use crds::ObjectRef;
+use crds::deletion::{Retention, allows_data_loss};
 use serde_json::Value;
 
 use super::SyncContext;
 use super::desired::order;
 use super::errors::{ApplyErrors, SyncError};
 use super::field_set::FieldSet;
-use super::snapshot::{InventoryEntry, uid};
+use super::snapshot::{InventoryEntry, ManifestState, uid};
 use crate::apply::Applier;
 use crate::apply::change_log::WritePurpose;
 use crate::apply::errors::Error;
 use crate::cluster::limits;
 use crate::cluster::objects::{self, is_terminating};
+use crate::health::live_objects::LiveObjects;
 
 impl Applier {
     /// Prunes all objects that are no longer desired and not in use, and saves the state.
     pub(super) async fn prune_all(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
-        let in_use = self.find_in_use(&ctx.desired.to_prune, &ctx.live_objects).await?;
+        let mut in_use = self.find_in_use(&ctx.desired.to_prune, &ctx.live_objects).await?;
+        // These are retained too, instead of waiting forever.
+        in_use.retain(|object, _| !in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects));
         let prune_result = self.prune_matching(ctx, |object| !in_use.contains_key(object)).await;
         let save_result = self.save_state(ctx).await;
         prune_result?;
@@ -46,7 +50,6 @@ impl Applier {
                 .await
                 .map_err(|error| SyncError::classify(&object, error));
             if matches!(pruned, Ok(None)) {
-                ctx.stored.state.remove_entry(&object);
                 ctx.desired.to_prune.retain(|item| *item != object);
             }
             errors.record(pruned)?;
@@ -56,22 +59,30 @@ impl Applier {
 
     /// Deletes, orphans or retains one object. Returns a wait reason if its deletion is still in progress.
     async fn prune_object(&self, ctx: &mut SyncContext<'_>, object: &ObjectRef) -> Result<Option<String>, Error> {
-        let Some(live) = &ctx.live_objects.value(object) else { return Ok(None) };
-        let Some(kind) = self.find_allowed_kind(object).await? else { return Ok(None) };
+        let live = ctx.live_objects.value(object);
+        let kind = if live.is_some() { self.find_allowed_kind(object).await? } else { None };
+        let Some((live, kind)) = live.as_ref().zip(kind) else {
+            ctx.stored.state.remove_entry(object);
+            return Ok(None);
+        };
         let rollout = &ctx.assignment.spec.rollout.name;
-        // Until a revision has succeeded, objects that did not exist before are pruned regardless of annotations.
-        let was_missing = ctx.stored.state.was_missing(ctx.assignment.snapshot_id(), object);
-        let is_prune_disabled = !ctx.desired.is_rollback && !was_missing && is_prune_disabled(live);
-        let must_keep = is_prune_disabled || self.cache.is_referenced_except_by(&ctx.assignment.own_uids(), object);
+        // Another rollout can take over an object that a revision drops with a keep annotation.
+        let is_kept = !ctx.desired.is_rollback && matches!(Retention::of(object, live), Some(Retention::Kept(_)));
+        let must_keep = is_kept || self.cache.is_referenced_except_by(&ctx.assignment.own_uids(), object);
         match prune_action(object, live, (ctx.stored.state.entry(object), must_keep), &ctx.manager) {
-            PruneAction::Skip => {}
+            PruneAction::Skip if !is_kept => {}
             PruneAction::Wait => return Ok(Some(deletion_message(object))),
-            PruneAction::Retain => ctx.stored.state.mark_retained(object),
+            PruneAction::Skip | PruneAction::Retain => ctx.stored.state.mark_retained(object),
             PruneAction::Delete => {
-                self.check_fence(ctx.assignment).await?;
-                tracing::info!(rollout, %object, "pruning object");
+                let is_needed = !allows_data_loss(live)
+                    && in_use::is_needed_by(object, &ctx.stored.state.retained, &ctx.live_objects);
+                if is_needed || self.delete_unless_retained(ctx.assignment, object, &kind, live).await?.is_some() {
+                    // The entry stays, so that an annotation can still permit the deletion.
+                    ctx.stored.state.mark_retained(object);
+                    return Ok(None);
+                }
+                tracing::info!(rollout, %object, "pruned object");
                 let deleted_uid = uid(live);
-                self.with_lease(objects::delete(&self.client, object, &kind, &deleted_uid)).await?;
                 self.changes.record(ctx.assignment, WritePurpose::Prune, &format!("{object} (deleted)"));
                 ctx.live_objects.insert(object, None);
                 let remaining = objects::read(&self.client, object, &kind).await?;
@@ -84,10 +95,21 @@ impl Applier {
             PruneAction::Orphan => {
                 tracing::info!(rollout, %object, "orphaning object");
                 self.orphan_object(ctx, (object, &kind), live).await?;
+                if is_kept {
+                    ctx.stored.state.mark_retained(object);
+                }
             }
         }
+        ctx.stored.state.remove_entry(object);
         Ok(None)
     }
+}
+
+/// Returns true if an object that was retained needs no other attempt, because nothing has permitted its deletion since.
+pub(super) fn is_still_retained(object: &ObjectRef, state: &ManifestState, live_objects: &LiveObjects) -> bool {
+    let is_permitted = |live: &Value| allows_data_loss(live) && Retention::of(object, live).is_none();
+    state.retained.iter().any(|other| other.is_same(object))
+        && live_objects.value(object).is_some_and(|live| !is_permitted(&live))
 }
 
 fn deletion_message(object: &ObjectRef) -> String {
@@ -107,14 +129,6 @@ enum PruneAction {
     Wait,
     /// Keep the object but release it, because the rollout did not create it or it is still needed.
     Orphan,
-}
-
-/// Returns true if an annotation exempts the object from pruning.
-fn is_prune_disabled(live: &Value) -> bool {
-    order::NO_PRUNE_ANNOTATIONS.iter().any(|(name, expected)| {
-        let options = live["metadata"]["annotations"][name].as_str().unwrap_or_default();
-        options.split(',').any(|option| option.trim().eq_ignore_ascii_case(expected))
-    })
 }
 
 /// Chooses the prune action from the object's inventory entry and from whether it must be kept regardless of its
@@ -175,24 +189,6 @@ mod tests {
         let actions =
             [false, true].map(|must_keep| prune_action(&object, &live, (Some(&entry), must_keep), OWN_MANAGER));
         assert_eq!(actions, [PruneAction::Delete, PruneAction::Orphan]);
-    }
-
-    #[test]
-    fn rule_20_prune_annotations_are_respected() {
-        for (name, text, protected) in [
-            ("helm.sh/resource-policy", "keep", true),
-            ("argocd.argoproj.io/sync-options", "ServerSideApply=true, Prune=false", true),
-            ("argocd.argoproj.io/sync-options", "Prune=confirm", false),
-            ("kustomize.toolkit.fluxcd.io/prune", "Disabled", true),
-            ("example.com/policy", "keep", false),
-        ] {
-            assert_eq!(
-                is_prune_disabled(&json!({"metadata": {"annotations": {name: text}}})),
-                protected,
-                "{name}: {text}"
-            );
-        }
-        assert!(!is_prune_disabled(&json!({"metadata": {"name": "a"}})));
     }
 
     #[test]

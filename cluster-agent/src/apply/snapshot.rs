@@ -38,12 +38,14 @@ pub struct ManifestState {
     /// The objects in which the rollout owns fields, or is about to.
     #[serde(default)]
     pub inventory: Vec<InventoryEntry>,
+    /// The objects of the inventory as they were last written. A snapshot uses these for objects that someone has deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_applied: Vec<SavedObject>,
     /// The most recently started change, complete or not. Until another starts, the live state may include the agent's
     /// own writes.
     #[serde(default)]
     pub applying: Option<StartedChange>,
-    /// Objects that are no longer desired but are left unchanged, because they are never deleted or would be invalid
-    /// without the rollout's fields.
+    /// Objects that are no longer desired but are left unchanged, because they must not be deleted (rule 20).
     #[serde(default)]
     pub retained: Vec<ObjectRef>,
     /// Hash of the last applied state whose rollback has been dry-run.
@@ -126,6 +128,13 @@ impl SavedObject {
         Self { object: object.clone(), uid, set: PackedJson::new(set), fields, replicas: None, ready }
     }
 
+    /// Captures the fields of all managers, for an object that is about to be deleted.
+    pub fn capture_whole(object: &ObjectRef, live: &Value) -> Self {
+        let mut set = FieldSet::managed_in(live);
+        set.remove(&["metadata", "annotations", "deployment.kubernetes.io/revision"]);
+        Self { replicas: live.pointer("/spec/replicas").cloned(), ..Self::capture(object, Some(live), set, false) }
+    }
+
     /// Adds fields that are captured for the first time. Previously captured fields keep their values.
     fn extend(&mut self, current: &Self) {
         // An object that was missing stays missing, even if it has been created since.
@@ -171,10 +180,23 @@ impl ManifestState {
     /// Removes an object from the inventory.
     pub fn remove_entry(&mut self, object: &ObjectRef) {
         self.inventory.retain(|entry| !entry.object.is_same(object));
+        self.last_applied.retain(|applied| !applied.object.is_same(object));
+    }
+
+    /// Records the content of an object that was just written.
+    pub fn record_applied(&mut self, applied: SavedObject) {
+        self.last_applied.retain(|other| !other.object.is_same(&applied.object));
+        self.last_applied.push(applied);
+    }
+
+    /// Returns the snapshot's record of an object.
+    pub fn saved(&self, object: &ObjectRef) -> Option<&SavedObject> {
+        self.snapshot.as_ref()?.objects.iter().find(|saved| saved.object.is_same(object))
     }
 
     /// Records that an object is no longer desired but is left unchanged.
     pub fn mark_retained(&mut self, object: &ObjectRef) {
+        self.last_applied.retain(|applied| !applied.object.is_same(object));
         if !self.retained.iter().any(|existing| existing.is_same(object)) {
             self.retained.push(object.clone());
         }
@@ -187,7 +209,7 @@ impl ManifestState {
 
     /// Returns true if the snapshot records the object, even as missing.
     pub fn has_saved(&self, object: &ObjectRef) -> bool {
-        self.snapshot.iter().flat_map(|snapshot| &snapshot.objects).any(|saved| saved.object.is_same(object))
+        self.saved(object).is_some()
     }
 
     /// Returns true if the snapshot with this ID records the object as missing.
@@ -314,8 +336,13 @@ pub fn is_creator(manager: &str, live: &Value) -> bool {
     let (own, others): (Vec<&Value>, Vec<&Value>) = entries
         .partition(|entry| entry_string(entry, "manager") == manager && entry_string(entry, "operation") == "Apply");
     let Some(since) = own.iter().map(|entry| entry_string(entry, "time")).min() else { return false };
-    // Timestamps have one-second resolution, so a tie is inconclusive.
-    others.iter().all(|entry| entry_string(entry, "time") > since)
+    // Timestamps have one-second resolution, so a tie is inconclusive, unless an operator only added its finalizer.
+    let is_finalizer =
+        |fields: &Value| fields["f:metadata"].get("f:finalizers").is_some() && fields.get("f:spec").is_none();
+    others.iter().all(|entry| {
+        let time = entry_string(entry, "time");
+        time > since || (time == since && is_finalizer(&entry["fieldsV1"]))
+    })
 }
 
 #[cfg(test)]

@@ -141,20 +141,6 @@ pub fn assess_error(assignment: &Assignment, workload: WorkloadObservation, erro
     }
 }
 
-/// Builds the assessment for an error that occurred before the live state was read.
-///
-/// The last observation is reused. For an `Observe` assignment, the error is reported as a rejection.
-pub fn assess_read_error(assignment: &Assignment, error: String) -> Assessment {
-    let last_observed = assignment.status.as_ref().and_then(|status| status.workload.clone());
-    if assignment.spec.intent == Intent::Observe {
-        return Assessment {
-            cause: Some(error.clone()),
-            ..build_assessment(assignment, last_observed, ReportOutcome::Rejected, error)
-        };
-    }
-    assess_error(assignment, last_observed.unwrap_or_default(), error)
-}
-
 /// Builds the assessment for a change that was partially applied and then rejected. The whole change is rolled back.
 pub fn assess_partial_apply(assignment: &Assignment, workload: WorkloadObservation, rejection: &str) -> Assessment {
     let message = format!("the change was partially applied and then rejected: {rejection}");

@@ -107,7 +107,7 @@ pub struct Assignment {
     /// Jobs that are known to have finished and been deleted, in addition to those in the status. Set by the
     /// reconciler.
     pub finished_jobs: Vec<FinishedJob>,
-    /// The objects that the spec omits because they come from an artifact. Empty during a rollback. Set by the reconciler.
+    /// The objects of the bundle. Empty during a rollback. Set by the reconciler.
     pub bundled: BundledObjects,
     /// The change log, if it has writes that the status lacks. Set by the reconciler.
     pub unsaved_changes: Option<crds::ChangeLog>,
@@ -143,16 +143,15 @@ impl Assignment {
         status.applied_hash.as_deref()
     }
 
-    /// Returns the inline or bundled manifests. Each is parsed when it is reached, so do not collect them.
+    /// Returns the manifests. Each is parsed when it is reached, so do not collect them.
     pub fn manifests(&self) -> impl Iterator<Item = Manifest> {
-        let inline = self.spec.manifests.iter().flat_map(|manifests| manifests.objects.iter().cloned());
-        inline.chain(self.bundled.iter().map(|(_, manifest)| Manifest(manifest.unpack())))
+        self.bundled.iter().map(|(_, manifest)| Manifest(manifest.unpack()))
     }
 
     /// Returns references to the objects of the manifests and of the field patch.
     pub fn references(&self) -> impl Iterator<Item = ObjectRef> {
-        let inline = self.spec.manifests.iter().flat_map(|manifests| manifests.references());
-        inline.chain(self.bundled.iter().map(|(object, _)| object.clone()))
+        let patched = self.fields().map(|fields| fields.object.clone());
+        patched.into_iter().chain(self.bundled.iter().map(|(object, _)| object.clone()))
     }
 
     /// Returns the field patch, if the assignment is one.
@@ -163,8 +162,7 @@ impl Assignment {
     /// Returns true if `object` is a `CronJob` of which the assignment changes nothing but images. The policy treats
     /// that like the images of an `apps/v1` workload.
     pub fn sets_only_cron_job_images(&self, object: &ObjectRef) -> bool {
-        let has_manifests = self.spec.manifests.as_ref().is_some_and(|all| all.bundled || !all.objects.is_empty());
-        let fields = self.fields().filter(|fields| fields.object == *object && object.is_cron_job() && !has_manifests);
+        let fields = self.fields().filter(|fields| fields.object == *object && object.is_cron_job());
         fields.is_some_and(|fields| fields.set.iter().all(|field| field.container(object).is_some()))
     }
 
@@ -278,28 +276,6 @@ pub fn apply_body(spec: &RolloutAssignmentSpec, current: Option<&RolloutAssignme
     })
 }
 
-/// Returns the spec to write over `current`.
-///
-/// After a store loss, the hub can send an assignment without its objects. The local objects are then kept, provided
-/// that the hash matches.
-pub fn merge_stored_objects(
-    spec: &RolloutAssignmentSpec,
-    current: Option<&RolloutAssignment>,
-) -> RolloutAssignmentSpec {
-    let mut merged = spec.clone();
-    let stored = current
-        .filter(|current| Assignment::from_object(current).is_intact)
-        .and_then(|current| current.spec.manifests.as_ref());
-    if let (Intent::Observe | Intent::Apply, Some(manifests), Some(stored)) =
-        (spec.intent, &mut merged.manifests, stored)
-        && manifests.objects.is_empty()
-        && manifests.hash == stored.hash
-    {
-        manifests.objects.clone_from(&stored.objects);
-    }
-    merged
-}
-
 fn parse_revision_since(annotations: &BTreeMap<String, String>) -> Option<Fence> {
     let (epoch, generation) = annotations.get(REVISION_SINCE_ANNOTATION)?.split_once('/')?;
     Some(Fence { epoch: epoch.parse().ok()?, generation: generation.parse().ok()? })
@@ -374,31 +350,6 @@ spec:
 mod tests {
     use super::fixtures::{accepted, assignment, read_accepted, with_status};
     use super::*;
-
-    #[test]
-    fn rule_42_local_objects_are_kept_when_hub_lost_them() {
-        let spec_with = |generation: i64, hash: &str, objects: &[&str]| {
-            let mut spec = assignment(generation).spec;
-            spec.workload = None;
-            let objects = objects.iter().map(|name| crds::Manifest(serde_json::json!({"kind": name}))).collect();
-            let hash = hash.to_owned();
-            spec.manifests =
-                Some(crds::AssignedManifests { hash, objects, ..crds::AssignedManifests::default() }.into());
-            spec
-        };
-        let current = accepted(&spec_with(5, "a", &["X"]), None);
-        assert_eq!(merge_stored_objects(&spec_with(6, "a", &[]), Some(&current)), spec_with(6, "a", &["X"]));
-        // Local objects are not reused for a different hash, and objects from the hub take precedence.
-        assert_eq!(merge_stored_objects(&spec_with(6, "b", &[]), Some(&current)), spec_with(6, "b", &[]));
-        assert_eq!(merge_stored_objects(&spec_with(6, "a", &["Y"]), Some(&current)), spec_with(6, "a", &["Y"]));
-        assert_eq!(merge_stored_objects(&spec_with(6, "a", &[]), None), spec_with(6, "a", &[]));
-        let mut edited = current.clone();
-        edited.spec.deadline_seconds = 1;
-        assert_eq!(merge_stored_objects(&spec_with(6, "a", &[]), Some(&edited)), spec_with(6, "a", &[]));
-        let mut rollback = spec_with(6, "a", &[]);
-        rollback.intent = Intent::Rollback;
-        assert_eq!(merge_stored_objects(&rollback, Some(&current)), rollback);
-    }
 
     #[test]
     fn applied_hash_carries_over_to_later_fences_of_same_revision() {

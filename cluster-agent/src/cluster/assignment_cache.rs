@@ -141,7 +141,7 @@ pub fn is_active(assignment: &RolloutAssignment) -> bool {
     status.is_none_or(|status| matches!(status.outcome, ReportOutcome::Accepted | ReportOutcome::Progressing))
 }
 
-/// Returns true if the assignment applies the object or sets its images.
+/// Returns true if the assignment sets fields or images of the object.
 fn references_object(spec: &RolloutAssignmentSpec, object: &crds::ObjectRef) -> bool {
     let workload = spec.workload.iter().map(|workload| crds::ObjectRef {
         api_version: "apps/v1".to_owned(),
@@ -149,7 +149,7 @@ fn references_object(spec: &RolloutAssignmentSpec, object: &crds::ObjectRef) -> 
         namespace: workload.namespace.clone(),
         name: workload.name.clone(),
     });
-    let objects = spec.manifests.iter().flat_map(|manifests| manifests.references());
+    let objects = spec.manifests.iter().filter_map(|manifests| Some(manifests.fields.as_ref()?.object.clone()));
     spec.intent != Intent::Withdraw && workload.chain(objects).any(|reference| reference.is_same(object))
 }
 
@@ -181,8 +181,7 @@ mod tests {
     #[test]
     fn assignment_references_the_objects_of_its_current_bundle() {
         let (cache, mut writer) = AssignmentCache::new();
-        let (mut assignment, object) = (manifest_assignment(&[]), config_map_ref("a"));
-        assignment.spec.manifests.as_mut().unwrap().bundled = true;
+        let (mut assignment, object) = (manifest_assignment(), config_map_ref("a"));
         writer.apply_watcher_event(&Event::Apply(assignment.clone()));
         let request = cache.unindexed_bundles().remove(0);
         cache.index_bundle(&request, [object_id(&object)].into());

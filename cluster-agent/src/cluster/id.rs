@@ -90,8 +90,9 @@ impl ClusterId {
                 if request.method() == Method::GET {
                     // Nothing is reported without a write, so reads need no check.
                 } else if request.uri().path().starts_with(LEASE_API) {
-                    // Only the Lease holder can report to the hub that the ID is no longer readable.
-                    if id.pinned.get().is_some() {
+                    // Only the Lease holder can report to the hub that the ID is no longer readable. A renewal is
+                    // a patch that tests the UID of the Lease, and must not depend on a second request.
+                    if request.method() != Method::PATCH && id.pinned.get().is_some() {
                         id.read().await?;
                     }
                 } else {

@@ -6,24 +6,27 @@ pub mod decision;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::http::Request;
+use axum::http::header::CONTENT_TYPE;
 use crds::ProblemReason;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client};
+use serde_json::json;
 use tokio::sync::watch;
 
 use self::decision::{LEASE_DURATION, LeaseDecision, LeaseObserver, LeaseRecord, RENEW_DEADLINE, RENEW_INTERVAL};
-use crate::cluster::{Error, call};
+use crate::cluster::{Error, call_with_timeout};
 use crate::common::logging::with_causes;
 use crate::common::probes::HealthTracker;
 use crate::common::problems::Problems;
 
 /// The name of the Lease.
 const LEASE_NAME: &str = "cluster-agent";
-/// The delay before retrying after an error. Several retries fit within the renew deadline.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The timeout of a renewal. As in client-go, one that hangs leaves time for another.
+const RENEW_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between checks while another pod holds the Lease, so that a release is detected quickly.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The timeout for releasing the Lease at shutdown. The release is best effort; without it, the next holder waits 15s.
@@ -105,11 +108,12 @@ impl LeaderElector {
     /// Acquires and renews the Lease. Never returns.
     pub async fn run(&self) {
         let mut observer = LeaseObserver::default();
+        let mut held_uid = None;
         loop {
             self.health.record_tick();
             // Count from before the request, because other pods observe the renewal only after this instant.
             let requested_at = Instant::now();
-            let result = self.try_acquire_or_renew(&mut observer).await;
+            let result = self.try_acquire_or_renew(&mut observer, &mut held_uid).await;
             self.problems.record(ProblemReason::LeaseFailed, &result);
             let delay = match result {
                 Ok(LeaseDecision::Acquire) => {
@@ -129,10 +133,10 @@ impl LeaderElector {
                 }
                 Err(error) => {
                     tracing::warn!(error = with_causes(&error), "failed to acquire or renew the Lease");
-                    RETRY_DELAY
+                    RENEW_INTERVAL
                 }
             };
-            tokio::time::sleep(delay).await;
+            tokio::time::sleep_until((requested_at + delay).into()).await;
         }
     }
 
@@ -157,14 +161,25 @@ impl LeaderElector {
         }
     }
 
-    async fn try_acquire_or_renew(&self, observer: &mut LeaseObserver) -> Result<LeaseDecision, Error> {
+    /// `held_uid` is the UID of the Lease while this process holds it.
+    async fn try_acquire_or_renew(
+        &self,
+        observer: &mut LeaseObserver,
+        held_uid: &mut Option<String>,
+    ) -> Result<LeaseDecision, Error> {
+        if let Some(uid) = held_uid {
+            match call_with_timeout(RENEW_TIMEOUT, "renew the Lease", self.renew(uid)).await {
+                Err(error) if error.is_conflict() || error.rejection().is_some() => *held_uid = None,
+                renewed => return renewed.map(|_| LeaseDecision::Acquire),
+            }
+        }
         let found = call("get the Lease", self.api.get_opt(LEASE_NAME)).await?;
         let Some(mut lease) = found else {
             let mut lease = Lease::default();
             lease.metadata.name = Some(LEASE_NAME.to_owned());
             self.set_holder(lease.spec.get_or_insert_default());
             let created = call("create the Lease", self.api.create(&PostParams::default(), &lease)).await;
-            return decision_from_write(created.map(drop));
+            return decision_from_write(created.map(|lease| *held_uid = lease.metadata.uid));
         };
         let spec = lease.spec.get_or_insert_default();
         let decision = observer.decide(&to_lease_record(spec), &self.process_name, Instant::now());
@@ -179,8 +194,21 @@ impl LeaderElector {
             return Ok(LeaseDecision::Wait);
         }
         self.set_holder(spec);
-        let replaced = call("renew the Lease", self.api.replace(LEASE_NAME, &PostParams::default(), &lease)).await;
-        decision_from_write(replaced.map(drop))
+        let acquired = call("acquire the Lease", self.api.replace(LEASE_NAME, &PostParams::default(), &lease)).await;
+        decision_from_write(acquired.map(|lease| *held_uid = lease.metadata.uid))
+    }
+
+    /// Renews the Lease with one request. A `resourceVersion` would conflict with an earlier renewal whose response was
+    /// lost. The UID shows that this is still the same cluster.
+    async fn renew(&self, uid: &str) -> kube::Result<Lease> {
+        let patch = json!([
+            {"op": "test", "path": "/metadata/uid", "value": uid},
+            {"op": "test", "path": "/spec/holderIdentity", "value": self.process_name},
+            {"op": "add", "path": "/spec/renewTime", "value": MicroTime(Timestamp::now())},
+        ]);
+        let request = Request::patch(format!("{}/{LEASE_NAME}", self.api.resource_url()));
+        let request = request.header(CONTENT_TYPE, "application/json-patch+json").body(patch.to_string().into());
+        self.api.clone().into_client().request(request.map_err(kube::Error::HttpError)?).await
     }
 
     fn set_holder(&self, spec: &mut LeaseSpec) {
@@ -193,6 +221,10 @@ impl LeaderElector {
         spec.lease_duration_seconds = i32::try_from(LEASE_DURATION.as_secs()).ok();
         spec.renew_time = Some(now);
     }
+}
+
+async fn call<T>(operation: &'static str, request: impl Future<Output = kube::Result<T>>) -> Result<T, Error> {
+    call_with_timeout(RENEW_DEADLINE, operation, request).await
 }
 
 /// Converts the result of a write to a decision. A conflict means that another pod wrote first and holds the Lease.

@@ -17,7 +17,7 @@ use crate::common::metrics::Metrics;
 /// The maximum time between iterations of the main loop. It iterates at least every 15s, including timeouts, so four
 /// missed iterations mean that it is stalled.
 const LIVENESS_TIMEOUT: Duration = Duration::from_mins(1);
-/// The maximum time without a response from the API server. It is polled every 5s, and a restart takes less than this.
+/// The maximum time without a response from the API server. It is polled every 3s, and a restart takes less than this.
 const API_SERVER_TIMEOUT: Duration = Duration::from_secs(30);
 const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 

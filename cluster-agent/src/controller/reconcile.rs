@@ -74,7 +74,7 @@ struct LiveTarget {
 pub struct Reconciler {
     /// Changes the member cluster.
     pub applier: Applier,
-    /// The manifests of artifact payloads.
+    /// The manifests of the assignments.
     pub bundles: BundleStore,
     /// Bounds the concurrent passes over large payloads.
     pub slots: Slots,
@@ -162,7 +162,8 @@ impl Reconciler {
         }
         let mut assignment = Assignment::from_object(&current);
         assignment.is_overdue = self.deadlines.has_expired(&assignment);
-        let assessment = state_machine::assess_read_error(&assignment, with_causes(&error));
+        let last_observed = assignment.status.as_ref().and_then(|status| status.workload.clone());
+        let assessment = error.assess(&assignment, last_observed);
         let starts_rollback = assessment.starts_rollback;
         match self.report_status(&assignment, current, assessment).await {
             Ok(requeue) if starts_rollback => Ok(requeue),

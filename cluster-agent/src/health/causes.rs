@@ -28,6 +28,10 @@ const MAX_CHARS: usize = 400;
 const MAX_LOG_CHARS: usize = 200;
 /// Maximum number of log bytes to read.
 const MAX_LOG_BYTES: i64 = 4096;
+/// Maximum length of the runtime's explanation of a failed start, which ends with the cause.
+const MAX_START_ERROR_CHARS: usize = 150;
+/// The start of the error that the kubelet sends with status 200, in place of a log that it has deleted.
+const MISSING_LOG: &str = "unable to retrieve container logs for ";
 
 /// Event reasons with which the Job controller marks a Job as failed.
 const JOB_FAILURE_REASONS: [&str; 5] =
@@ -256,7 +260,8 @@ impl CauseFinder {
         };
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
         let log = call("read a container log", api.logs(pod, &parameters)).await.unwrap_or_default();
-        let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        let lines: Vec<&str> =
+            log.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(MISSING_LOG)).collect();
         let text = lines.join(" / ");
         let skipped = text.chars().count().saturating_sub(MAX_LOG_CHARS);
         let tail: String = text.chars().skip(skipped).collect();
@@ -364,17 +369,32 @@ pub fn pod_fault(pod: &Pod) -> Option<PodFault> {
     }
 }
 
+/// Formats a termination as "exit code 137 (`OOMKilled`)". Only the runtime's own message is included, because that of
+/// a container can hold its log.
+pub(super) fn format_exit(
+    ContainerStateTerminated { exit_code, reason, message, .. }: &ContainerStateTerminated,
+) -> String {
+    match (reason.as_deref(), message) {
+        (None | Some("Error" | "Completed"), _) => format!("exit code {exit_code}"),
+        (Some(reason @ ("StartError" | "ContainerCannotRun")), Some(message)) => {
+            format!(
+                "exit code {exit_code} ({reason}: {})",
+                crds::truncate_middle(&crds::one_line(message), MAX_START_ERROR_CHARS)
+            )
+        }
+        (Some(reason), _) => format!("exit code {exit_code} ({reason})"),
+    }
+}
+
 /// Describes a container that cannot start or terminated with an error, and identifies the relevant log.
 fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> Option<(String, Option<LogSource>)> {
     let state = container.state.clone().unwrap_or_default();
     let last_termination = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let name = &container.name;
     let describe_exit = |termination: &ContainerStateTerminated, prefix: &str, previous: bool| {
-        let reason = termination.reason.as_deref().filter(|reason| !matches!(*reason, "Error" | "Completed"));
-        let reason = reason.map_or_else(String::new, |reason| format!(" ({reason})"));
         let flag = if previous { " --previous" } else { "" };
         let command = format!("kubectl logs -n {namespace} {pod} -c {name}{flag}");
-        let text = format!("{prefix} with exit code {}{reason}{LOG_HINT}{command}", termination.exit_code);
+        let text = format!("{prefix} with {}{LOG_HINT}{command}", format_exit(termination));
         Some((text, Some(LogSource { container: name.clone(), previous })))
     };
     let crash_loop = format!("has container '{name}' in CrashLoopBackOff, last terminated");

@@ -12,7 +12,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 
-use super::causes::{phase, restarts_always};
+use super::causes::{format_exit, phase, restarts_always};
 use super::footprint::{Footprint, PodSet};
 use crate::cluster::assignment::truncate_message;
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -91,9 +91,9 @@ impl Restarts {
             running_since: state.running.as_ref().and_then(|running| to_seconds(running.started_at.as_ref())),
             is_ready: container.ready,
             description: format!(
-                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with exit code {} ({reason}){LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
+                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
                 container.restart_count,
-                exit.exit_code,
+                format_exit(exit),
                 pod.namespace().unwrap_or_default()
             ),
         })
@@ -160,6 +160,8 @@ pub struct Crashes {
     /// The time at which the update started, in Unix seconds.
     applied_at: i64,
     containers: BTreeMap<String, Container>,
+    /// The crash of a pod that has been deleted since, until the member is healthy.
+    pub deleted: Option<String>,
     /// Why the latest list of pods failed.
     list_error: Option<String>,
 }
@@ -167,7 +169,7 @@ pub struct Crashes {
 impl Crashes {
     /// Starts counting for an update that started at `applied_at`, in Unix seconds.
     pub fn new(applied_at: i64) -> Self {
-        Self { applied_at, containers: BTreeMap::new(), list_error: None }
+        Self { applied_at, containers: BTreeMap::new(), deleted: None, list_error: None }
     }
 
     /// Updates the counts from the pods of each workload. Pods of an earlier template count only once the member
@@ -189,6 +191,10 @@ impl Crashes {
                 container.is_routine = suspects * ROUTINE_PODS_PER_CRASH <= counted_pods;
                 all.insert(container.seen.id.clone(), container);
             }
+        }
+        if let Some(gone) = self.containers.values().find(|old| old.is_suspect(now) && !all.contains_key(&old.seen.id))
+        {
+            self.deleted = Some(crds::strip_log_hints(&gone.seen.description));
         }
         self.containers = all;
         self.list_error = None;

@@ -109,3 +109,13 @@ fn rule_28_pods_that_cannot_be_listed_delay_a_step() {
     crashes.observe(&[], true, APPLIED_AT);
     assert_eq!(effect(&crashes, 0), "none");
 }
+
+#[test]
+fn cause_of_a_failed_start_outlives_its_pod() {
+    let mut pod = backing_off(2, 0, 0);
+    let exit = &mut pod["status"]["containerStatuses"][0]["lastState"]["terminated"];
+    exit["reason"] = json!("StartError");
+    exit["message"] = json!("exec: no such file");
+    let cause = follow([pod, json!({})], 0, true).deleted.unwrap();
+    assert!(cause.ends_with("exit code 137 (StartError: exec: no such file)"), "{cause}");
+}

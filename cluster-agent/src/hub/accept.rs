@@ -25,7 +25,7 @@ use tracing::Instrument as _;
 
 use self::fences::FenceStore;
 use self::high_water_marks::{FenceCheck, HighWaterMarks};
-use crate::cluster::assignment::{Assignment, Target, apply_body, merge_stored_objects, truncate_message};
+use crate::cluster::assignment::{Assignment, Target, apply_body, truncate_message};
 use crate::cluster::assignment_cache::AssignmentCache;
 use crate::cluster::id::ClusterId;
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -305,7 +305,7 @@ impl Acceptor {
         assignment: &RolloutAssignment,
         current: Option<RolloutAssignment>,
     ) -> AcceptResult {
-        let spec = merge_stored_objects(&assignment.spec, current.as_ref());
+        let spec = assignment.spec.clone();
         match &current {
             Some(current) if current.spec == spec && Assignment::from_object(current).is_intact => {
                 Ok(Acceptance::Stored)

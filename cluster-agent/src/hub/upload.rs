@@ -28,7 +28,7 @@ pub(super) async fn upload_assignments(member: &str, hub: &HubClient, acceptor: 
         }
     }
     problems.clear(ProblemReason::UploadFailed);
-    tracing::info!(count, "uploaded assignments to the hub after a store loss or rewind");
+    tracing::info!(count, "uploaded assignments to the hub");
 }
 
 /// Splits an upload into requests and marks the last one as complete. No I/O.
@@ -47,19 +47,14 @@ fn split_into_parts(member: &str, highest_fence: Fence, assignments: Vec<Rollout
     uploads
 }
 
-/// Strips cluster-local metadata and the objects from an assignment. The hub gets objects only from the rollout.
+/// Strips cluster-local metadata from an assignment.
 fn strip_for_upload(assignment: RolloutAssignment) -> RolloutAssignment {
-    let RolloutAssignment { metadata, mut spec, status } = assignment;
-    if let Some(manifests) = &mut spec.manifests {
-        manifests.objects.clear();
-    }
+    let RolloutAssignment { metadata, spec, status } = assignment;
     RolloutAssignment { metadata: ObjectMeta { name: metadata.name, ..ObjectMeta::default() }, spec, status }
 }
 
 #[cfg(test)]
 mod tests {
-    use crds::AssignedManifests;
-
     use super::*;
     use crate::cluster::assignment::fixtures::assignment;
 
@@ -76,18 +71,11 @@ mod tests {
     }
 
     #[test]
-    fn upload_omits_local_metadata_and_objects() {
+    fn upload_omits_local_metadata() {
         let mut assignment = assignment(5);
         assignment.metadata.uid = Some("u".to_owned());
-        let objects = vec![crds::Manifest(serde_json::json!({"kind": "ConfigMap"}))];
-        let (hash, overrides) = ("aaaa".to_owned(), vec![2]);
-        assignment.spec.manifests = Some(
-            AssignedManifests { hash, overrides, force_conflicts: true, objects, ..AssignedManifests::default() }
-                .into(),
-        );
         let stripped = strip_for_upload(assignment.clone());
         assert_eq!((stripped.metadata.name.as_deref(), stripped.metadata.uid), (Some("checkout"), None));
-        assignment.spec.manifests.iter_mut().for_each(|manifests| manifests.objects.clear());
         assert_eq!(stripped.spec, assignment.spec);
     }
 }

@@ -7,6 +7,7 @@ use crds::{AssignedManifests, Manifest, ObjectRef, PreviousState, RolloutAssignm
 use serde_json::{Map, Value, json};
 
 use crate::apply::snapshot::InventoryEntry;
+use crate::cluster::assignment::Assignment;
 use crate::cluster::assignment::fixtures::assignment;
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::Readiness;
@@ -86,13 +87,12 @@ pub(crate) fn live_config_maps(all: &[(&str, Option<Value>)]) -> LiveObjects {
     LiveObjects(all.iter().map(|(name, value)| (config_map_ref(name), value.as_ref().map(ready))).collect())
 }
 
-/// Returns an assignment that applies these objects, with a previous snapshot named `before`.
-pub(crate) fn manifest_assignment(objects: &[Value]) -> RolloutAssignment {
+/// Returns an assignment of manifests, with a previous snapshot named `before`.
+pub(crate) fn manifest_assignment() -> RolloutAssignment {
     let mut assignment = assignment(5);
     assignment.spec.workload = None;
-    let objects = objects.iter().cloned().map(Manifest).collect();
     assignment.spec.manifests =
-        Some(AssignedManifests { hash: "desired".to_owned(), objects, ..AssignedManifests::default() }.into());
+        Some(AssignedManifests { hash: "desired".to_owned(), ..AssignedManifests::default() }.into());
     assignment.spec.previous = Some(PreviousState {
         uid: String::new(),
         images: std::collections::BTreeMap::new().into(),
@@ -100,5 +100,13 @@ pub(crate) fn manifest_assignment(objects: &[Value]) -> RolloutAssignment {
         snapshot: Some("before".to_owned()),
         matched_revision: None,
     });
+    assignment
+}
+
+/// Adds the objects of an assignment's bundle.
+pub(crate) fn with_bundle(mut assignment: Assignment, objects: &[Value]) -> Assignment {
+    let pack =
+        |object: &Value| (Manifest(object.clone()).object(), crate::common::packed::PackedJson::new(object.clone()));
+    assignment.bundled = objects.iter().map(pack).collect();
     assignment
 }

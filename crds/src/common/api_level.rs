@@ -3,9 +3,6 @@
 /// The API level of agents that do not report one. It supports only workload images.
 pub const FIRST_API_LEVEL: i32 = 1;
 
-/// The API level that adds manifests.
-pub const MANIFESTS_API_LEVEL: i32 = 2;
-
 /// The API level that adds individual fields of existing objects.
 pub const FIELDS_API_LEVEL: i32 = 3;
 
@@ -13,7 +10,7 @@ pub const FIELDS_API_LEVEL: i32 = 3;
 /// agent that runs on the hub needs this level.
 pub const HUB_API_LEVEL: i32 = 4;
 
-/// The API level that adds `artifact` and `substitute`.
+/// The API level that adds `manifests`, `artifact` and `substitute`.
 pub const PACKAGES_API_LEVEL: i32 = 5;
 
 /// The API level that adds `job` and `web` metrics.

@@ -18,7 +18,29 @@ pub fn shorten_message(message: &str, max_chars: usize) -> String {
 }
 
 /// Truncates text to at most `max_chars` characters by cutting the middle, because the end usually gives the next step.
+/// A message about a terminated container loses its [`LOG_HINT`] first, and keeps the exit code.
 pub fn truncate_middle(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
+        return text.to_owned();
+    }
+    let text = strip_log_hints(text);
+    let (context, cause) = text.split_at(text.find(" exit code ").unwrap_or(0));
+    let cause = cut_middle(cause, max_chars - context.chars().count().min(max_chars / 3));
+    cut_middle(context, max_chars - cause.chars().count()) + &cause
+}
+
+/// Removes each [`LOG_HINT`] and its command from a message.
+pub fn strip_log_hints(message: &str) -> String {
+    let mut parts = message.split(LOG_HINT);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let end = [";", ",", ")", " (", ". "].iter().filter_map(|end| part.find(end)).min();
+        text.push_str(&part[end.unwrap_or(part.len())..]);
+    }
+    text
+}
+
+fn cut_middle(text: &str, max_chars: usize) -> String {
     let count = text.chars().count();
     if count <= max_chars {
         return text.to_owned();
@@ -92,6 +114,17 @@ fn end_of_value(value: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exit_code_survives_repeated_shortening() {
+        let long = "x".repeat(250);
+        let mut text =
+            format!("pod '{long}' terminated with exit code 137 (OOMKilled){LOG_HINT}kubectl logs {long}; {long}");
+        for max_chars in [700, 400, 200, 128] {
+            text = truncate_middle(&format!("Cluster east failed ({text})"), max_chars);
+            assert!(text.contains("exit code 137 (OOMKilled)") && text.chars().count() <= max_chars, "{text}");
+        }
+    }
 
     #[test]
     fn long_value_is_elided_and_reason_is_kept() {

@@ -55,12 +55,14 @@ impl RequiredPermissions {
         self.samples.values().map(|object| (object, defined(object).map(String::as_str))).collect()
     }
 
-    /// Returns true if a role or binding grants more than `rules` name, or binds a role that is not in the payload.
-    pub fn exceeds(&self, rules: &ManifestRules) -> bool {
-        self.rbac_objects.iter().any(|(object, content)| {
+    /// Returns the roles and bindings that need `rbacEscalation` and lack it: they grant more than `rules` name, or bind a
+    /// role that is not in the payload.
+    pub fn escalating(&self, rules: &ManifestRules) -> Vec<&ObjectRef> {
+        let escalating = self.rbac_objects.iter().filter(|(object, content)| {
             let bound = rbac::bound_role(object, content);
             let role = self.rbac_objects.iter().find(|(other, _)| bound.as_ref() == Some(other)).map(|(_, role)| role);
-            rbac::find_escalation(object, content, role, rules).is_some()
-        })
+            !rules.allows_escalation(object) && rbac::find_escalation(object, content, role, rules).is_some()
+        });
+        escalating.map(|(object, _)| object).collect()
     }
 }

@@ -6,6 +6,7 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 use crate::common::names::{is_dns_label, is_dns_part};
+use crate::v1alpha1::object_ref::ObjectRef;
 
 /// The namespace of the cluster's critical components.
 pub const SYSTEM_NAMESPACE: &str = "kube-system";
@@ -39,27 +40,30 @@ pub struct ManifestRules {
     /// True if rollouts may change Pod Security labels on namespaces.
     #[serde(skip_serializing_if = "Not::not")]
     pub pod_security_labels: bool,
-    /// True if roles and bindings may grant any permission.
-    #[serde(skip_serializing_if = "Not::not")]
-    pub rbac_escalation: bool,
 }
 
 /// The rules for one namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct NamespaceRules {
     /// The name of the namespace.
     pub namespace: String,
     /// The allowed resources.
     pub rules: Vec<Rule>,
+    /// True if the roles and bindings that these rules name may grant any permission.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub rbac_escalation: bool,
 }
 
 /// The rules for the whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct ClusterRules {
     /// The allowed resources.
     pub rules: Vec<Rule>,
+    /// True if the roles and bindings that these rules name may grant any permission.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub rbac_escalation: bool,
 }
 
 /// Allows each of the resources in each of the groups.
@@ -110,16 +114,53 @@ impl ManifestRules {
             return;
         }
         let rule = Rule { api_groups: vec![group.to_owned()], resources: vec![resource.to_owned()] };
-        let rules = match self.namespaced.iter_mut().find(|entry| entry.namespace == namespace) {
-            Some(entry) => &mut entry.rules,
-            None if namespace.is_empty() => &mut self.cluster.rules,
-            None => return self.namespaced.push(NamespaceRules { namespace: namespace.to_owned(), rules: vec![rule] }),
-        };
+        let (rules, _) = self.entry(namespace);
         match rules.iter_mut().find(|existing| existing.api_groups == rule.api_groups) {
             Some(existing) => existing.resources.extend(rule.resources),
             None => rules.push(rule),
         }
     }
+
+    /// Returns true if a role or binding may grant any permission, because the entry of its own scope says so.
+    pub fn allows_escalation(&self, object: &ObjectRef) -> bool {
+        let resource = rbac_resource(object);
+        let names_kind = |rules: &[Rule]| rules.iter().any(|rule| rule.matches(object.group(), &resource));
+        let mut entries = self.namespaced.iter().filter(|entry| entry.namespace == object.namespace);
+        entries.any(|entry| entry.rbac_escalation && names_kind(&entry.rules))
+            || (self.cluster.rbac_escalation && object.namespace.is_empty() && names_kind(&self.cluster.rules))
+    }
+
+    /// Lets a role or binding grant any permission, through the entry of its own namespace.
+    pub fn add_escalation(&mut self, object: &ObjectRef) {
+        if self.allows_escalation(object) {
+            return;
+        }
+        let (group, resource) = (object.group(), rbac_resource(object));
+        let (rules, rbac_escalation) = self.entry(&object.namespace);
+        *rbac_escalation = true;
+        if !rules.iter().any(|rule| rule.matches(group, &resource)) {
+            rules.push(Rule { api_groups: vec![group.to_owned()], resources: vec![resource] });
+        }
+    }
+
+    /// Returns the rules and `rbacEscalation` of a namespace, or of the cluster for an empty name.
+    fn entry(&mut self, namespace: &str) -> (&mut Vec<Rule>, &mut bool) {
+        if !namespace.is_empty() && self.namespaced.iter().all(|entry| entry.namespace != namespace) {
+            self.namespaced.push(NamespaceRules {
+                namespace: namespace.to_owned(),
+                rules: Vec::new(),
+                rbac_escalation: false,
+            });
+        }
+        match self.namespaced.iter_mut().find(|entry| entry.namespace == namespace) {
+            Some(entry) => (&mut entry.rules, &mut entry.rbac_escalation),
+            None => (&mut self.cluster.rules, &mut self.cluster.rbac_escalation),
+        }
+    }
+}
+
+fn rbac_resource(object: &ObjectRef) -> String {
+    format!("{}s", object.kind.to_lowercase())
 }
 
 /// Formats the rules as "clusterroles (cluster-scoped); jobs, valves.example.com (namespace shop); rbacEscalation".
@@ -137,7 +178,8 @@ impl fmt::Display for ManifestRules {
             self.namespaced.iter().map(|entry| format!("{} (namespace {})", list(&entry.rules), entry.namespace)),
         );
         parts.extend(self.pod_security_labels.then(|| "podSecurityLabels".to_owned()));
-        parts.extend(self.rbac_escalation.then(|| "rbacEscalation".to_owned()));
+        let escalates = self.cluster.rbac_escalation || self.namespaced.iter().any(|entry| entry.rbac_escalation);
+        parts.extend(escalates.then(|| "rbacEscalation".to_owned()));
         f.write_str(&parts.join("; "))
     }
 }

@@ -1,4 +1,4 @@
-//! An agent's request for the manifests of an artifact payload.
+//! An agent's request for the manifests of a payload.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +22,7 @@ pub struct BundleRequest {
 impl BundleRequest {
     /// Returns the request for an assignment, or `None` if the assignment needs no bundle.
     pub fn of(spec: &RolloutAssignmentSpec) -> Option<Self> {
-        let manifests =
-            spec.manifests.as_ref().filter(|manifests| manifests.bundled && manifests.objects.is_empty())?;
+        let manifests = spec.manifests.as_ref().filter(|manifests| manifests.fields.is_none())?;
         matches!(spec.intent, Intent::Observe | Intent::Apply).then(|| Self {
             member: spec.member.clone(),
             rollout: spec.rollout.name.clone(),

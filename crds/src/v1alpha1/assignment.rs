@@ -219,8 +219,7 @@ impl RolloutAssignmentSpec {
         match &self.manifests {
             _ if self.on_behalf_of.is_some() => crate::HUB_API_LEVEL,
             None => crate::FIRST_API_LEVEL,
-            Some(manifests) if manifests.bundled || !manifests.variables.is_empty() => crate::PACKAGES_API_LEVEL,
-            Some(manifests) if manifests.fields.is_none() => crate::MANIFESTS_API_LEVEL,
+            Some(manifests) if manifests.fields.is_none() => crate::PACKAGES_API_LEVEL,
             Some(_) => crate::FIELDS_API_LEVEL,
         }
     }
@@ -430,6 +429,12 @@ pub struct WorkloadObservation {
     /// The container that crashed most often at this revision, until it has run long enough to be trusted again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent_crash: Option<Box<pod_state::RecentCrash>>,
+    /// Whether an object that the agent applied for an earlier revision has been deleted. Set only for Observe.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_deleted_objects: bool,
+    /// What the agent has left in place to protect data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained: Option<Box<RetainedObjects>>,
     /// Whether a workload has no readiness probe, so that its pods are ready as soon as they start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_readiness_probe: bool,
@@ -469,6 +474,17 @@ pub struct WorkloadObservation {
     /// Set only with Observe.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inherits_previous: bool,
+}
+
+/// The objects that an agent has not pruned or not fully restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RetainedObjects {
+    /// The names of the objects.
+    #[schemars(length(max = 1024))]
+    pub message: String,
+    /// Whether one of them still runs the revision that is being rolled back.
+    pub runs_rejected_revision: bool,
 }
 
 impl WorkloadObservation {

@@ -149,10 +149,7 @@ impl Payload {
     pub fn api_level(&self) -> i32 {
         match &self.content {
             Content::Images(_) => crate::FIRST_API_LEVEL,
-            Content::Manifests(manifests) if manifests.artifact.is_some() || !self.substitute.is_empty() => {
-                crate::PACKAGES_API_LEVEL
-            }
-            Content::Manifests(_) => crate::MANIFESTS_API_LEVEL,
+            Content::Manifests(_) => crate::PACKAGES_API_LEVEL,
             Content::Fields(fields) if fields.location.is_member() => crate::FIELDS_API_LEVEL,
             Content::Fields(_) => crate::HUB_API_LEVEL,
         }

@@ -118,7 +118,7 @@ pub struct ClusterScopeRolloutStatus {
     /// The time at which the current run ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
-    /// The clusters that need attention, followed by those that are partially updated. At most 50.
+    /// The clusters that need attention, followed by those that are partially updated or have retained objects. At most 50.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub clusters: Vec<ClusterStatus>,

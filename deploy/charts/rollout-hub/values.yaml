@@ -35,6 +35,9 @@ serviceAccount:
 store:
   # Cluster name of the embedded store. Replicas with a different name are rejected.
   cluster: rollout
+  # Time without a leader before an election, from 200 to 5000 ms. A failover takes up to twice as long. Raise it if busy
+  # nodes cause elections.
+  electionTimeoutMillis: 1000
   # Volume size per replica. Every write waits for an fsync on this volume, so use fast storage. To change the size
   # later, see "Expanding the volumes" in the operations guide.
   size: 10Gi
@@ -170,11 +173,11 @@ remoteAgents:
       # Resources that rollouts may manage in all namespaces, and cluster-scoped resources. These rules exclude
       # `kube-system`, the agent's namespace and the hub's namespaces.
       rules: []
+      # Allow the ClusterRoles and ClusterRoleBindings that these rules name, which amounts to cluster-admin.
+      # In an entry of `namespaced`, the same setting lets its Roles and RoleBindings grant any permission.
+      rbacEscalation: false
     # Allow rollouts to change `pod-security.kubernetes.io/*` labels on namespaces.
     podSecurityLabels: false
-    # Allow rollouts to grant any permission that a member's kubeconfig has, and to manage ClusterRoles and
-    # ClusterRoleBindings. With an administrator's kubeconfig, users who can deploy RBAC objects become administrators.
-    rbacEscalation: false
   analysis:
     jobs:
       # Run the Jobs of `analysis.metrics`, in the namespaces where rollouts may change images or create pods. Where
@@ -216,7 +219,7 @@ remoteAgents:
   # Resources of each remote agent and of the inventory importer. Allow about 1 MiB of memory per member.
   resources:
     requests:
-      cpu: 50m
+      cpu: 100m
       memory: 64Mi
     limits:
       memory: 1Gi
@@ -285,7 +288,7 @@ monitoring:
 # member. Avoid a CPU limit: throttling can cause leader elections to fail.
 resources:
   requests:
-    cpu: 100m
+    cpu: 250m
     memory: 256Mi
   limits:
     memory: 1Gi

@@ -78,7 +78,7 @@ prometheus:
 # Resources of each agent pod.
 resources:
   requests:
-    cpu: 20m
+    cpu: 100m
     memory: 64Mi
   limits:
     memory: 256Mi
@@ -120,13 +120,12 @@ manifests:
     # `[{apiGroups: [""], resources: [namespaces]}]`. These rules exclude `kube-system`, the agent's namespace and the
     # hub's namespaces.
     rules: []
+    # Allow the ClusterRoles and ClusterRoleBindings that these rules name, which amounts to cluster-admin.
+    # In an entry of `namespaced`, the same setting lets its Roles and RoleBindings grant any permission.
+    rbacEscalation: false
   # Allow rollouts to set `pod-security.kubernetes.io/*` labels on namespaces. Users who can deploy to a namespace could
   # then allow privileged pods in it.
   podSecurityLabels: false
-  # Allow the roles and bindings that these rules name to grant any permission. The agent gets the verbs `escalate` and
-  # `bind`, which amount to cluster-admin with a cluster rule. If false, ClusterRoles and ClusterRoleBindings are
-  # rejected, and a Role or RoleBinding may grant only the resources that these rules name for its namespace.
-  rbacEscalation: false
 
 analysis:
   jobs:

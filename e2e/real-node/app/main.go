@@ -28,6 +28,7 @@ var (
 	allocate      = flag.Int("allocate-mib", 0, "use this much memory")
 	unready       = flag.Bool("unready", false, "fail /ready with HTTP 503")
 	health        = flag.String("health", "ok", "the status that /health reports")
+	note          = flag.String("note", "", "append this text to a file in /state and print the file, instead of serving")
 	smokeTest     = flag.String("smoke-test", "", "request this /health URL instead of serving, and exit with 7 unless it is ok")
 )
 
@@ -46,6 +47,16 @@ var (
 
 func main() {
 	flag.Parse()
+	if *note != "" {
+		// The first note creates the file.
+		notes, _ := os.ReadFile("/state/notes")
+		notes = append(notes, *note...)
+		if err := os.WriteFile("/state/notes", notes, 0o600); err != nil {
+			log.Fatal(err)
+		}
+		fmt.Print(string(notes))
+		return
+	}
 	if *smokeTest != "" {
 		if body, err := get(*smokeTest); err != nil || !bytes.Contains(body, []byte(`"ok"`)) {
 			log.Printf("smoke test failed: body %s, error %v", body, err)

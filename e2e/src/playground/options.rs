@@ -61,8 +61,6 @@ pub struct Options {
     pub analysis_jobs: serde_json::Value,
     /// The `analysis.web` value of the agents and of the remote agents.
     pub analysis_web: serde_json::Value,
-    /// Allows rollouts to set Pod Security labels and to grant any permission that the agent has.
-    pub privileged_manifests: bool,
     /// Requires dashboard login even for local users.
     pub login: bool,
     /// Memory limit of each controller, such as `4Gi`. Defaults to the chart's limit.
@@ -98,7 +96,6 @@ impl Options {
             cluster_manifests: json!([]),
             analysis_jobs: json!({}),
             analysis_web: json!({"enabled": false}),
-            privileged_manifests: false,
             login: false,
             controller_memory_limit: None,
             etcd_endpoints: Vec::new(),
@@ -175,8 +172,6 @@ impl Options {
         json!({
             "namespaced": namespaced,
             "cluster": {"rules": self.cluster_manifests},
-            "podSecurityLabels": self.privileged_manifests,
-            "rbacEscalation": self.privileged_manifests,
         })
     }
 

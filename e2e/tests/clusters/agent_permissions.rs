@@ -20,7 +20,10 @@ pub async fn printed_values_suffice_with_enroll_and_helm(fleet: &InstalledFleet)
         ["clusterroles", "cacti.example.com", "secrets", "kube-system", "podSecurityLabels", "rbacEscalation"];
     assert_contains_all(&message, &missing);
 
-    let other = "manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: a}}]
+    let other = "manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: a}},
+    {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {namespace: shop, name: a}, rules: []},
+    {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {namespace: shop, name: a},
+      roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: a}}]
   analysis: {metrics: [{name: smoke, job: {spec: {template: {spec: {serviceAccountName: tester}}}}},
     {name: health, web: {url: 'http://app'}, successCondition: result.ok}]}";
     for rollout in [ADD_ON, &rollout_of("other", "clusterSelector: {}", other, "{}")] {
@@ -41,10 +44,27 @@ pub async fn printed_values_suffice_with_enroll_and_helm(fleet: &InstalledFleet)
     let policy = ["get", "namespace", "garden", r"-o=jsonpath={.metadata.annotations.helm\.sh/resource-policy}"];
     assert_eq!(fleet.members[1].kubectl().ok(&policy).await.unwrap(), "keep");
     hub.ok(&["delete", "csro", "add-on", "--timeout=100s"]).await.unwrap();
+    tenant_cannot_use_the_escalation_of_the_add_on(fleet).await;
 
     assert_contains_all(&fleet.enroll(&fleet.members[0], &[]).await, &["agent applied"]);
     assert_contains_all(&read_grants(&fleet.members[0]).await, &["shop/tester", r#"["services/proxy"],"verbs""#]);
     assert_eq!(read_grants(&fleet.members[0]).await, read_grants(&fleet.members[1]).await);
+}
+
+async fn tenant_cannot_use_the_escalation_of_the_add_on(fleet: &InstalledFleet) {
+    let binding = "manifests: [{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {namespace: shop, name: a},
+    roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}}]";
+    let hub = fleet.hub.kubectl();
+    let strategy = "{canary: {steps: [{setWeight: 100}]}}";
+    hub.apply_server_side(&rollout_of("tenant", &format!("targetClusters: [{}]", MEMBERS[0]), binding, strategy))
+        .await
+        .unwrap();
+    eventually("the binding to be rejected", || async {
+        let message = hub.ok(&["get", "csro", "tenant", "-o=jsonpath={.status.waitingOn.message}"]).await?;
+        Ok(if message.contains("namespaced[shop].rbacEscalation") { Ok(()) } else { Err(message) })
+    })
+    .await;
+    hub.ok(&["delete", "csro", "tenant", "--timeout=100s"]).await.unwrap();
 }
 
 /// Returns the content of the agent's roles, bindings and admission policies.

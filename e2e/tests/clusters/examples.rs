@@ -47,7 +47,7 @@ enum Check {
 type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
-const WITHOUT_PROMETHEUS: [(&str, Check); 14] = [
+const WITHOUT_PROMETHEUS: [(&str, Check); 15] = [
     ("alert-gate.yaml", Check::Watchdog),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
@@ -59,6 +59,7 @@ const WITHOUT_PROMETHEUS: [(&str, Check); 14] = [
     ("per-cluster-values.yaml", Check::Mirrors),
     ("queue.yaml", Check::Image),
     ("rbac.yaml", Check::Rbac),
+    ("replacement.yaml", Check::Succeeds),
     ("rollback.yaml", Check::Image),
     ("secrets.yaml", Check::Succeeds),
     // Last, because it briefly adds a member that the other examples would select.

@@ -188,7 +188,7 @@ async fn truncated_rejection_keeps_its_reason(playground: &Playground) {
     apply(playground, &objects("migrate", 60, &[config_map("schema", "2"), job("migrate", "v2")])).await;
     let report = wait_for_cause(playground, "migrate", &["Job shop/migrate", "field is immutable"]).await;
     assert!(
-        report.message.ends_with("field is immutable") && report.message.chars().count() < 200,
+        report.message.contains("field is immutable; to replace") && report.message.chars().count() < 200,
         "{}",
         report.message
     );

@@ -16,12 +16,12 @@ const ALL: &str = "pre-install,pre-upgrade,post-install,post-upgrade";
 const MANUAL: &str = "rollback: {mode: Manual}";
 const AGENT: &str = "prod-us-east/agent";
 
-fn object(version: &str, kind: &str, name: &str, mut fields: Value) -> Value {
+pub fn object(version: &str, kind: &str, name: &str, mut fields: Value) -> Value {
     (fields["apiVersion"], fields["kind"], fields["metadata"]) = (json!(version), json!(kind), json!({"name": name}));
     fields
 }
 
-fn config(name: &str, value: &str) -> Value {
+pub fn config(name: &str, value: &str) -> Value {
     object("v1", "ConfigMap", name, json!({"data": {"value": value}}))
 }
 
@@ -29,7 +29,7 @@ fn pod_spec(tag: &str, restart: &str) -> Value {
     json!({"restartPolicy": restart, "containers": [{"name": "app", "image": format!("registry.example.com/app:{tag}")}]})
 }
 
-fn deployment(tag: &str) -> Value {
+pub fn deployment(tag: &str) -> Value {
     let template = json!({"metadata": {"labels": {"app": "app"}}, "spec": pod_spec(tag, "Always")});
     object(
         "apps/v1",
@@ -39,12 +39,12 @@ fn deployment(tag: &str) -> Value {
     )
 }
 
-fn annotate(mut object: Value, key: &str, value: &str) -> Value {
+pub fn annotate(mut object: Value, key: &str, value: &str) -> Value {
     object["metadata"]["annotations"][key] = json!(value);
     object
 }
 
-fn hook(object: Value, events: &str) -> Value {
+pub fn hook(object: Value, events: &str) -> Value {
     annotate(object, "helm.sh/hook", events)
 }
 
@@ -67,15 +67,15 @@ fn account(verb: &str) -> Vec<Value> {
 }
 
 /// A rollout whose objects are in a namespace of the same name.
-struct Release<'a> {
-    playground: &'a Playground,
-    name: &'a str,
+pub struct Release<'a> {
+    pub playground: &'a Playground,
+    pub name: &'a str,
 }
 
 impl Release<'_> {
-    async fn apply(&self, objects: &[Value], settings: &str) {
+    pub async fn apply(&self, objects: &[Value], settings: &str) {
         let mut objects = objects.to_vec();
-        for object in &mut objects {
+        for object in objects.iter_mut().filter(|object| object["kind"] != "CustomResourceDefinition") {
             object["metadata"]["namespace"] = json!(self.name);
         }
         objects.push(object("v1", "Namespace", self.name, json!({})));
@@ -84,30 +84,30 @@ impl Release<'_> {
         apply(self.playground, &rollout_of(self.name, &format!("targetClusters: [{EAST}]"), &payload, strategy)).await;
     }
 
-    async fn wait_for_run(&self, run: i64, phase: Phase) {
+    pub async fn wait_for_run(&self, run: i64, phase: Phase) {
         wait_for_run(self.playground, self.name, run, phase).await;
     }
 
-    async fn roll_out(&self, objects: &[Value], run: i64, phase: Phase) {
+    pub async fn roll_out(&self, objects: &[Value], run: i64, phase: Phase) {
         self.apply(objects, "").await;
         self.wait_for_run(run, phase).await;
     }
 
-    async fn kubectl(&self, arguments: &[&str]) -> String {
+    pub async fn kubectl(&self, arguments: &[&str]) -> String {
         kubectl_on(self.playground, EAST, &[&["-n", self.name], arguments].concat()).await
     }
 
-    async fn get(&self, object: &str, path: &str) -> String {
+    pub async fn get(&self, object: &str, path: &str) -> String {
         self.kubectl(&["get", object, "--ignore-not-found", &format!("-o=jsonpath={{{path}}}")]).await
     }
 
-    async fn wait_for(&self, object: &str, path: &str, expected: &str) {
+    pub async fn wait_for(&self, object: &str, path: &str, expected: &str) {
         let get = ["get", "-n", self.name, object, "--ignore-not-found", &format!("-o=jsonpath={{{path}}}")];
         wait_for_output(&member_kubectl(self.playground, EAST), &get, expected).await;
     }
 
     /// Waits for a report on the current assignment.
-    async fn wait_for_report(&self, outcome: ReportOutcome, text: &str) {
+    pub async fn wait_for_report(&self, outcome: ReportOutcome, text: &str) {
         eventually(&format!("{} to report {text}", self.name), || async {
             let assigned = assignment(self.playground, EAST, self.name).await?;
             let status = assigned.status.unwrap_or_default();
@@ -119,7 +119,7 @@ impl Release<'_> {
     }
 
     /// Waits until exactly these Jobs have started a pod, in this order. Events outlive the Jobs.
-    async fn wait_for_jobs(&self, expected: &str) {
+    pub async fn wait_for_jobs(&self, expected: &str) {
         let selector = "--field-selector=reason=SuccessfulCreate,involvedObject.kind=Job";
         let output = "-o=jsonpath={.items[*].involvedObject.name}";
         let get = ["get", "events", "-n", self.name, selector, "--sort-by=.metadata.resourceVersion", output];

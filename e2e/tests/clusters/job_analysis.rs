@@ -237,7 +237,11 @@ async fn deleted_job_is_not_repeated(playground: &Playground) {
     scenario.wait_for_pod().await;
     let mut list: Value = serde_json::from_str(&scenario.run(&["get", "jobs", "-o=json"]).await).unwrap();
     list["items"][0]["spec"] = crds::yaml::from_str(&job("v1", "", "restartPolicy: Never")).unwrap();
-    scenario.kubectl.ok_with_input(&["replace", "--force", "-f", "-"], &list.to_string()).await.unwrap();
+    scenario
+        .kubectl
+        .ok_with_input(&["replace", "--force", "--validate=false", "-f", "-"], &list.to_string())
+        .await
+        .unwrap();
     let foreign = scenario.job_uids().await;
     scenario.wait_for_hold("GateInconclusive", "was deleted").await;
     // The hub cancels the first check before it starts the second.

@@ -108,12 +108,12 @@ async fn large_artifact_is_installed_upgraded_repaired_and_rolled_back() {
     wait_for_run(&playground, 3, Phase::RolledBack).await;
     assert_version(&playground, 2).await;
 
-    // Inline manifests prune the other objects and delete the bundle. The snapshot is still large.
+    // Inline manifests prune the other objects and replace the bundle. The snapshot is still large.
     roll_out(&playground, &format!("manifests: [{}]", deployment(V2))).await;
     wait_for_run(&playground, 4, Phase::Succeeded).await;
     assert_eq!(kubectl_on(&playground, EAST, &["get", "configmaps", "-n=shop", "-l=app=large", "-o=name"]).await, "");
     let stored = in_agent_namespace(&playground, EAST, &["get", "configmaps"]).await;
-    assert!(stored.contains("cluster-agent-chunk-") && !stored.contains("cluster-agent-bundle-"), "{stored}");
+    assert!(stored.matches("cluster-agent-chunk-").count() > 1, "{stored}");
 
     playground.plugin().ok(&["rollback", NAME, "--reason=pruned too much"]).await.unwrap();
     wait_for_run(&playground, 4, Phase::RolledBack).await;

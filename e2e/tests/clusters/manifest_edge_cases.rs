@@ -204,12 +204,7 @@ async fn immutable_field_is_reported_and_nothing_is_applied(playground: &Playgro
     apply(playground, revisions[1]).await;
     let message = wait_for_reason(playground, "immutable", "Rejected").await.waiting_on.unwrap().message;
     assert!(message.contains("Deployment immutable/app") && message.contains("field is immutable"), "{message}");
-    assert!(
-        message.ends_with(
-            "or delete the object on the cluster so that it is recreated (this also deletes its pods or data)."
-        ),
-        "{message}"
-    );
+    assert!(message.contains(crds::deletion::FORCE_ANNOTATION), "{message}");
     assert_eq!(field_values(playground, "immutable", "configmap/schema", "{.data.version}").await, ["1"; 2]);
 }
 
@@ -239,13 +234,16 @@ async fn config_is_kept_while_old_pods_reference_it(playground: &Playground) {
 
 async fn staged_change_applies_or_rolls_back_completely(playground: &Playground) {
     let revisions = revisions_in(include_str!("manifest_edge_cases/stages.yaml"));
-    let schema = "{.spec.versions[0].schema.openAPIV3Schema.properties.spec.properties}";
+    let schema = "{.spec.versions[0].schema.openAPIV3Schema.properties.spec.properties.color.type}";
     expect_success(playground, "stages", 1, revisions[0]).await;
     expect_success(playground, "stages", 2, revisions[1]).await;
     assert_eq!(field_values(playground, "stages", "valve/main", "{.spec.mode}").await, ["slow"; 2]);
-    let before = field_values(playground, "stages", "crd/valves.plant.example.com", schema).await;
     expect_phase(playground, ("stages", 3), revisions[2], Phase::RolledBack).await;
-    assert_eq!(field_values(playground, "stages", "crd/valves.plant.example.com", schema).await, before);
+    assert_eq!(
+        field_values(playground, "stages", "crd/valves.plant.example.com", schema).await,
+        ["string", ""],
+        "a rollback never narrows a schema"
+    );
     // This revision cannot be rolled back, which is detected before the next member gets it.
     apply(playground, revisions[3]).await;
     eventually("the canary to report that rollback is blocked", || async {

@@ -256,7 +256,7 @@ async fn bad_revision_restores_previous_objects(playground: &Playground) {
     assert_eq!(field_values(playground, "deployment/web", ".metadata.generation").await[1..], generations[1..]);
     let rollback = assignment(playground, CANARY, ROLLOUT).await.unwrap();
     assert_eq!(rollback.spec.intent, Intent::Rollback);
-    assert!(rollback.spec.manifests.unwrap().objects.is_empty(), "the previous state is stored on the member");
+    assert!(crds::BundleRequest::of(&rollback.spec).is_none(), "the previous state is stored on the member");
 }
 
 async fn removed_objects_are_pruned(playground: &Playground) {

@@ -1,7 +1,7 @@
 //! Tests of a release on a real kubelet. The hub is also the only member.
 //!
-//! Run with `make test-real`, which provides the cluster and runs the modules in this order: `installation`, `rollouts`
-//! and `operations`. See `docs/development/real-node.md`.
+//! Run with `make test-real`, which provides the cluster and runs the modules in this order: `installation`, `rollouts`,
+//! `volumes` and `operations`. See `docs/development/real-node.md`.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]
 
@@ -12,4 +12,5 @@ mod installation;
 mod operations;
 mod rollouts;
 mod verdicts;
+mod volumes;
 mod workload;

@@ -11,8 +11,8 @@ pub const HEALTH_ONLY: &str = "{progressDeadlineSeconds: 150, canary: {steps: [{
 pub const ONE_PAUSE: &str = "{canary: {steps: [{setWeight: 100, pause: 60}], soakSeconds: 0}}";
 
 pub struct Workload {
-    kind: &'static str,
-    name: &'static str,
+    pub kind: &'static str,
+    pub name: &'static str,
 }
 
 impl Workload {

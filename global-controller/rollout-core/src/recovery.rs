@@ -14,8 +14,8 @@ pub(crate) mod member;
 use std::collections::BTreeSet;
 
 use crds::{
-    AssignedFields, ClusterScopeRolloutStatus, Content, FieldsPayload, Intent, Location, Manifest, Manifests, Phase,
-    Revision, RollbackScope, RolloutAssignment, RolloutAssignmentSpec, StagePhase, StageStatus, WorkloadPayload,
+    AssignedFields, ClusterScopeRolloutStatus, Content, FieldsPayload, Intent, Location, Manifests, Phase, Revision,
+    RollbackScope, RolloutAssignment, RolloutAssignmentSpec, StagePhase, StageStatus, WorkloadPayload,
     millis_from_time,
 };
 
@@ -395,7 +395,7 @@ impl RecoverySources<'_> {
 }
 
 /// Reconstructs a payload from an assignment. The result is complete if the payload has no overrides or variables.
-/// For manifests it only identifies the objects, and its hash is unknown.
+/// For manifests, the objects and the hash are unknown.
 fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
     let spec = &assignment.spec;
     if let Some(AssignedFields { object, set }) = spec.manifests.as_ref().and_then(|all| all.fields.clone()) {
@@ -403,9 +403,7 @@ fn payload_of(assignment: &RolloutAssignment) -> crds::Payload {
         return Content::Fields(FieldsPayload { object, location, set, if_missing: crds::IfMissing::Hold }).into();
     }
     let Some(workload) = &spec.workload else {
-        let objects = spec.manifests.iter().flat_map(|manifests| &manifests.objects);
-        let objects = objects.map(Manifest::object).collect();
-        let content = Content::Manifests(Manifests { objects, hash: String::new(), artifact: None });
+        let content = Content::Manifests(Manifests { objects: Vec::new().into(), hash: String::new(), artifact: None });
         return content.into();
     };
     let workload = WorkloadPayload {

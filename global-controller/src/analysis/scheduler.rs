@@ -32,6 +32,8 @@ const WRITE_BATCH_SIZE: usize = 50;
 /// Finding the due measurements reads all members of a rollout, and any report asks for it again. Changes are therefore
 /// collected for this many times as long as the last search took.
 const DEBOUNCE_FACTOR: u32 = 10;
+/// The limit of that delay, a sixth of the default interval.
+const MAX_DEBOUNCE: Duration = Duration::from_secs(5);
 /// Delay before retrying a round whose samples could not be written.
 const RETRY_DELAY_MILLIS: Millis = 1000;
 
@@ -86,8 +88,8 @@ impl RoundScheduler {
             };
             let started = Instant::now();
             self.start_rounds(uids);
-            resume_at =
-                Instant::now() + (started.elapsed() * DEBOUNCE_FACTOR).min(duration_from_millis(RETRY_DELAY_MILLIS));
+            // The short search after one round must not end the wait that a long one has started.
+            resume_at = resume_at.max(Instant::now() + (started.elapsed() * DEBOUNCE_FACTOR).min(MAX_DEBOUNCE));
         }
     }
 

@@ -72,10 +72,12 @@ impl<'q> Provider<WebQuery<'q>> for WebSources {
         measure.await.unwrap_or_else(|error| error)
     }
 
-    /// Loads the credentials, but sends nothing to the source.
-    async fn dry_run(&self, &WebQuery { rollout, check, .. }: &WebQuery<'q>) -> QueryResult {
+    /// Checks the credentials and the certificates, but does not send the request.
+    async fn dry_run(&self, &WebQuery { rollout, tenant, check }: &WebQuery<'q>) -> QueryResult {
         let verify = async {
-            self.prepare_request(check)?.source.client.authorize().await.map_err(to_result)?;
+            let source = self.prepare_request(check)?.source;
+            let _permits = source.permits.acquire(tenant).await;
+            source.client.check_connection().await.map_err(to_result)?;
             Ok(check_condition(rollout, check).await)
         };
         with_timeout(QUEUE_TIMEOUT, verify).await.unwrap_or_else(|error| error)
@@ -192,6 +194,54 @@ mod tests {
     use crate::config::{Credentials, Headers, Server, ServerTls, Settings};
     use crate::testing::environment::serve;
     use crate::testing::replica::TestReplica;
+
+    /// Serves HTTPS with a certificate like that of `openssl req -x509`, and returns the address and the certificate.
+    async fn serve_self_signed() -> (String, String) {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut parameters = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let certificate = parameters.self_signed(&key).unwrap();
+        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config = config.with_single_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap());
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("https://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(mut stream) = acceptor.accept(stream).await else { continue };
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+            }
+        });
+        (address, certificate.pem())
+    }
+
+    #[tokio::test]
+    async fn rule_69_self_signed_source_is_accepted_and_the_preflight_finds_a_wrong_ca() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let replica = TestReplica::mirrored().await;
+        let (address, own) = serve_self_signed().await;
+        for (pem, is_trusted) in [(own, true), (serve_self_signed().await.1, false)] {
+            let ca = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&ca, pem).unwrap();
+            let tls = ServerTls { ca: Some(ca.path().to_owned()), client_certificate: None };
+            let server =
+                Server { address: address.clone(), tls, credentials: Credentials::None, headers: Headers::default() };
+            let config =
+                WebSourceConfig { server, methods: vec![WebMethod::Get], max_concurrent: 2, namespaces: [].into() };
+            replica.set_settings(Settings { web_sources: [("api".to_owned(), config)].into(), ..Settings::default() });
+            let (source, success_condition) = (Some("api".to_owned()), "statusCode == 200".to_owned());
+            let check =
+                WebCheck { source, url: "/".to_owned(), timeout_seconds: 30, success_condition, ..WebCheck::default() };
+            let query = WebQuery { rollout: "a", tenant: "a", check: &check };
+            let preflight = replica.context.web_sources.dry_run(&query).await;
+            let is_held = matches!(&preflight, QueryResult::Unavailable(text) if text.contains("not signed by"));
+            let passes =
+                matches!(replica.context.web_sources.start(&query).await, QueryResult::Finished(Verdict::Pass, _));
+            assert_eq!((is_held, passes), (!is_trusted, is_trusted), "{preflight:?}");
+        }
+    }
 
     #[tokio::test]
     async fn slow_tenant_leaves_capacity_and_removed_source_is_not_called() {

@@ -44,7 +44,7 @@ fn embedded_config(config: &Config, peer_client: reqwest::Client) -> store::Conf
             None => Bootstrap::Form,
         },
         http_client: Some(peer_client),
-        tick: store::Config::TICK,
+        tick: config.store.tick,
         journal: config.store.history,
     }
 }

@@ -7,7 +7,7 @@ use kube::Client;
 use super::Config;
 
 /// Default connect timeout for requests to the hub.
-const HUB_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const HUB_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Default read timeout. A watch is idle for at most 15s, so this never ends a healthy one.
 const HUB_READ_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -1,12 +1,11 @@
-//! Adds manifests to an assignment when it is sent. The store holds them only once per payload.
+//! Renders the bundles that agents fetch. The store holds the manifests only once per payload.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use crds::{FullPayload, Intent, ManifestBundle, Revision, RolloutAssignmentSpec};
+use crds::{FullPayload, ManifestBundle, Revision, RolloutAssignmentSpec};
 use parking_lot::Mutex;
-use rollout_core::manifests::{render, render_object};
+use rollout_core::manifests::render_object;
 use store::{ReadError, Store};
 
 use crate::cache::mirror::Mirror;
@@ -18,11 +17,8 @@ use crate::common::records::{decode, to_json};
 /// Maximum memory of the cached payloads, in bytes. A wave requests the same payload many times. This holds three of the
 /// largest payloads, or hundreds of typical ones.
 const MAX_CACHED_BYTES: usize = 32 * 1024 * 1024;
-/// Maximum size of the cached JSON of rendered manifests, in bytes. This holds 128 of the largest payloads.
+/// Maximum size of the cached bundles, in bytes. This holds eight of the largest.
 const MAX_RENDERED_BYTES: usize = 32 * 1024 * 1024;
-/// The start of `spec.manifests` in an encoded assignment. Quotes in strings are escaped, and without field patches no
-/// object has a key that a user chose.
-const MANIFESTS_START: &str = r#""manifests":{"#;
 
 /// Read-through cache of the payloads in the store.
 pub(crate) struct PayloadCache {
@@ -40,35 +36,20 @@ pub(crate) struct PayloadCache {
 #[derive(Default)]
 struct RenderedManifests {
     /// By rollout UID, revision and overrides.
-    entries: BTreeMap<(String, Revision, Vec<i32>), Option<Rendering>>,
+    entries: BTreeMap<(String, Revision, Vec<i32>), Option<ManifestBundle>>,
     bytes: usize,
 }
 
-/// The manifests for the members with the same overrides.
-#[derive(Clone)]
-enum Rendering {
-    /// The JSON `"objects":[…],`, for inline manifests.
-    Field(Bytes),
-    Bundle(ManifestBundle),
-}
-
-impl Rendering {
-    fn of(full: &FullPayload, bundle: Option<ManifestBundle>, for_member: &[i32]) -> anyhow::Result<Self> {
-        let overrides = &full.payload.overrides;
-        let Some(bundle) = bundle else {
-            let objects = super::encode(&render(&full.manifests, overrides, for_member)?);
-            return Ok(Self::Field([r#""objects":"#, &objects, ","].concat().into()));
-        };
-        let objects = bundle.manifests().map(|manifest| anyhow::Ok(render_object(manifest?, overrides, for_member)?));
-        ManifestBundle::build(objects.filter_map(Result::transpose)).map(Self::Bundle)
-    }
-
-    fn len(&self) -> usize {
-        match self {
-            Self::Field(json) => json.len(),
-            Self::Bundle(bundle) => bundle.as_bytes().len(),
-        }
-    }
+/// Renders the manifests for the members with the same overrides. `artifact` is `None` for inline manifests.
+fn build_bundle(
+    full: &FullPayload,
+    artifact: Option<&ManifestBundle>,
+    for_member: &[i32],
+) -> anyhow::Result<ManifestBundle> {
+    let manifests =
+        full.manifests.iter().cloned().map(Ok).chain(artifact.into_iter().flat_map(ManifestBundle::manifests));
+    let objects = manifests.map(|manifest| anyhow::Ok(render_object(manifest?, &full.payload.overrides, for_member)?));
+    ManifestBundle::build(objects.filter_map(Result::transpose))
 }
 
 #[derive(Default)]
@@ -118,7 +99,7 @@ impl PayloadCache {
         Ok(payload)
     }
 
-    /// Returns the manifests of an artifact revision with the given overrides applied and without excluded hooks, or
+    /// Returns the manifests of a revision with the given overrides applied and without excluded hooks, or
     /// `None` if they are not in the store.
     pub async fn render_bundle(
         &self,
@@ -126,48 +107,6 @@ impl PayloadCache {
         revision: &Revision,
         overrides: &[i32],
     ) -> Result<Option<ManifestBundle>, ReadError> {
-        Ok(match self.render_cached(uid, revision, overrides).await? {
-            Some(Rendering::Bundle(bundle)) => Some(bundle),
-            Some(Rendering::Field(_)) | None => None,
-        })
-    }
-
-    /// Adds the rendered manifests to `json`, a message that contains the assignment `spec`, if it needs them. Returns
-    /// the parts to concatenate. All members with the same overrides share the memory of the second part.
-    ///
-    /// If the manifests were lost, the assignment is sent without them: an agent that already has them continues, and any
-    /// other agent reports that they are missing.
-    pub async fn insert_manifests(&self, spec: &RolloutAssignmentSpec, json: String) -> Result<[Bytes; 3], ReadError> {
-        let needs_manifests = matches!(spec.intent, Intent::Observe | Intent::Apply);
-        // Field patches are already part of the assignment, and agents fetch bundles.
-        if let Some(manifests) = &spec.manifests
-            && needs_manifests
-            && manifests.fields.is_none()
-            && !manifests.bundled
-            && manifests.objects.is_empty()
-            && let Some(start) = json.find(MANIFESTS_START)
-        {
-            let objects = Box::pin(self.render_objects(spec, &manifests.overrides)).await?;
-            let mut json = Bytes::from(json);
-            return Ok([json.split_to(start + MANIFESTS_START.len()), objects, json]);
-        }
-        Ok([json.into(), Bytes::new(), Bytes::new()])
-    }
-
-    /// Returns the JSON `"objects":[…],`, or no bytes if the manifests are unavailable.
-    async fn render_objects(&self, spec: &RolloutAssignmentSpec, overrides: &[i32]) -> Result<Bytes, ReadError> {
-        Ok(match self.render_cached(&spec.rollout.uid, &spec.revision, overrides).await? {
-            Some(Rendering::Field(json)) => json,
-            Some(Rendering::Bundle(_)) | None => Bytes::new(),
-        })
-    }
-
-    async fn render_cached(
-        &self,
-        uid: &str,
-        revision: &Revision,
-        overrides: &[i32],
-    ) -> Result<Option<Rendering>, ReadError> {
         let key = (uid.to_owned(), revision.clone(), overrides.to_vec());
         let cached = || self.rendered.lock().entries.get(&key).cloned();
         if let Some(rendering) = cached() {
@@ -182,11 +121,11 @@ impl PayloadCache {
             return Ok(None);
         };
         let for_member = overrides.to_vec();
-        let rendering = self.pool.run(&[uid], move || Rendering::of(&full, bundle, &for_member)).await;
+        let rendering = self.pool.run(&[uid], move || build_bundle(&full, bundle.as_ref(), &for_member)).await;
         // Overrides were validated before the run started.
         let rendering =
             rendering.inspect_err(|error| tracing::error!(uid, %revision, %error, "failed to render manifests")).ok();
-        let bytes = rendering.as_ref().map_or(0, Rendering::len) + size_of_val(&key);
+        let bytes = rendering.as_ref().map_or(0, |bundle| bundle.as_bytes().len()) + size_of_val(&key);
         let mut rendered = self.rendered.lock();
         if rendered.bytes + bytes > MAX_RENDERED_BYTES {
             *rendered = RenderedManifests::default();

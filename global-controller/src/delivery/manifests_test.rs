@@ -1,4 +1,4 @@
-//! Tests for adding stored manifests to assignments.
+//! Tests for rendering stored manifests.
 
 use crds::{Content, Manifest, Manifests, Payload};
 use serde_json::json;
@@ -32,51 +32,37 @@ fn key() -> String {
     keys::payload("u", &Revision("7a".into()))
 }
 
-/// Returns the manifests that an assignment is sent with.
-async fn sent_manifests(replica: &TestReplica, intent: &str, overrides: &[i32]) -> Result<Vec<Manifest>, ReadError> {
-    let spec = json!({
-        "member": "m1", "rollout": {"name": "checkout", "uid": "u", "run": 1}, "revision": "7a", "intent": intent,
-        "fence": {"epoch": 7, "generation": 1}, "deadlineSeconds": 600,
-        "manifests": {"hash": "7a", "overrides": overrides},
-    });
-    let assignment = crds::RolloutAssignment::new("checkout", serde_json::from_value(spec).unwrap());
-    let parts = replica.payloads.insert_manifests(&assignment.spec, crate::delivery::encode(&assignment)).await?;
-    let assignment: crds::RolloutAssignment = serde_json::from_slice(&parts.concat()).unwrap();
-    Ok(assignment.spec.manifests.unwrap().into_inner().objects)
+/// Returns the manifests that an agent fetches.
+async fn sent_manifests(replica: &TestReplica, overrides: &[i32]) -> Result<Vec<Manifest>, ReadError> {
+    let bundle = replica.payloads.render_bundle("u", &Revision("7a".into()), overrides).await?;
+    Ok(bundle.iter().flat_map(ManifestBundle::manifests).map(Result::unwrap).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn manifests_get_member_overrides_and_are_omitted_on_rollback() {
+async fn manifests_get_member_overrides() {
     let replica = TestReplica::open().await;
     replica.put(key(), &full_payload()).await;
-    assert_eq!(sent_manifests(&replica, "Apply", &[0]).await.unwrap(), objects("blue"));
-    assert_eq!(sent_manifests(&replica, "Observe", &[]).await.unwrap(), objects("red"));
-    assert_eq!(
-        sent_manifests(&replica, "Apply", &[1]).await.unwrap(),
-        [],
-        "manifests must not be sent without their override"
-    );
-    for intent in ["Rollback", "Withdraw"] {
-        assert_eq!(sent_manifests(&replica, intent, &[]).await.unwrap(), [], "{intent}");
-    }
+    assert_eq!(sent_manifests(&replica, &[0]).await.unwrap(), objects("blue"));
+    assert_eq!(sent_manifests(&replica, &[]).await.unwrap(), objects("red"));
+    assert_eq!(sent_manifests(&replica, &[1]).await.unwrap(), [], "manifests must not be sent without their override");
     replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_manifests_are_sent_once_restored() {
     let replica = TestReplica::open().await;
-    assert_eq!(sent_manifests(&replica, "Apply", &[]).await.unwrap(), []);
+    assert_eq!(sent_manifests(&replica, &[]).await.unwrap(), []);
     replica.put(key(), &full_payload().payload).await;
-    assert_eq!(sent_manifests(&replica, "Apply", &[]).await.unwrap(), []);
+    assert_eq!(sent_manifests(&replica, &[]).await.unwrap(), []);
     replica.put(key(), &full_payload()).await;
-    assert_eq!(sent_manifests(&replica, "Apply", &[]).await.unwrap(), objects("red"));
+    assert_eq!(sent_manifests(&replica, &[]).await.unwrap(), objects("red"));
     replica.close().await;
-    assert_eq!(sent_manifests(&replica, "Apply", &[]).await.unwrap(), objects("red"), "a wave reads the store once");
+    assert_eq!(sent_manifests(&replica, &[]).await.unwrap(), objects("red"), "a wave reads the store once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_read_error_is_not_treated_as_lost_manifests() {
     let replica = TestReplica::open().await;
     replica.close().await;
-    assert!(sent_manifests(&replica, "Apply", &[]).await.is_err());
+    assert!(sent_manifests(&replica, &[]).await.is_err());
 }

@@ -15,7 +15,6 @@ use prometheus_client::metrics::gauge::Gauge;
 use store::ReadError;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::Instrument as _;
 
 use super::backlog::Backlog;
 use super::{AssignmentSource, encode, min_epoch};
@@ -27,10 +26,8 @@ use crate::common::{fault, keys};
 
 /// A stream without a heartbeat for this long takes no queries, because the agent may have replaced it.
 const STALE_AFTER: Duration = Duration::from_secs(10);
-/// Manifests up to this size are copied into a write, and larger ones are shared between streams.
-const MAX_COPIED_BYTES: usize = 4 * 1024;
 
-/// The response body of a stream. A chunk can hold several lines, or part of one.
+/// The response body of a stream. A chunk can hold several lines.
 pub(crate) type Lines = BoxStream<'static, Bytes>;
 
 /// The agent at the other end of a stream.
@@ -84,10 +81,9 @@ impl StreamService {
         let writes = stream::unfold(state, |mut state| async move {
             // After the end, the agent reconnects on its own, possibly to another replica.
             state.fill_output().await.ok()?;
-            let Output { chunks, tail } = std::mem::take(&mut state.output);
-            Some((stream::iter(chunks.into_iter().chain([tail.into()])), state))
+            Some((std::mem::take(&mut state.output.0).into(), state))
         });
-        Ok(writes.flatten().boxed())
+        Ok(writes.boxed())
     }
 }
 
@@ -104,27 +100,14 @@ enum Due {
     Status,
 }
 
-/// The next lines: `chunks`, followed by `tail`.
+/// The next lines.
 #[derive(Default)]
-struct Output {
-    chunks: Vec<Bytes>,
-    tail: Vec<u8>,
-}
+struct Output(Vec<u8>);
 
 impl Output {
     fn push_event(&mut self, event: &AssignmentEvent) {
-        self.push_line([encode(event).into()]);
-    }
-
-    fn push_line(&mut self, parts: impl IntoIterator<Item = Bytes>) {
-        for part in parts {
-            if part.len() <= MAX_COPIED_BYTES || self.tail.is_empty() {
-                self.tail.extend_from_slice(&part);
-            } else {
-                self.chunks.extend([std::mem::take(&mut self.tail).into(), part]);
-            }
-        }
-        self.tail.push(b'\n');
+        self.0.extend_from_slice(encode(event).as_bytes());
+        self.0.push(b'\n');
     }
 }
 
@@ -154,7 +137,7 @@ impl<S> Drop for Stream<S> {
 impl<S: Subscriber> Stream<S> {
     /// Waits until `output` has at least one line.
     async fn fill_output(&mut self) -> Result<(), StreamEnd> {
-        while self.output.tail.is_empty() {
+        while self.output.0.is_empty() {
             let has_heartbeat = if self.due == Due::Nothing {
                 self.wait_for_event().await?
             } else {
@@ -223,7 +206,9 @@ impl<S: Subscriber> Stream<S> {
             self.write_status(&mirror.read());
         }
         for assignment in batch {
-            self.output.push_line(encode_assignment(&service.source, assignment).await?);
+            fault::crash_point(fault::Stage::Act);
+            let span = telemetry::span("assign", &assignment.spec.rollout.uid, assignment.spec.rollout.run);
+            span.in_scope(|| self.output.push_event(&AssignmentEvent::Assign(assignment)));
         }
         if self.last_heartbeat.elapsed() < STALE_AFTER {
             for query in service.member_queries.take_unsent(&self.member, Instant::now()) {
@@ -235,7 +220,7 @@ impl<S: Subscriber> Stream<S> {
 
     /// Returns the next assignments to send, or `None` while the mirror is reloading.
     fn take_assignments(&mut self) -> Option<Vec<RolloutAssignment>> {
-        let AssignmentSource { hub, mirror, store, .. } = &self.service.source;
+        let AssignmentSource { hub, mirror, store } = &self.service.source;
         let (hub_cache, mirror) = (hub.read(), mirror.read());
         mirror.is_consistent().then(|| {
             self.backlog.refill(&mirror, &self.member, &hub.hub_member_name, min_epoch(store, mirror.epoch));
@@ -259,17 +244,6 @@ fn is_confirmed(mirror: &Mirror, member: &str) -> bool {
     let bound = mirror.bindings.record(member).map(|record| &record.binding.cluster_id);
     mirror.bindings.sighting(member).is_some_and(|sighting| Some(&sighting.request.cluster_id) == bound)
         && mirror.member(member).is_none_or(|stored| stored.problem.is_none())
-}
-
-async fn encode_assignment(source: &AssignmentSource, assignment: RolloutAssignment) -> Result<[Bytes; 3], StreamEnd> {
-    fault::crash_point(fault::Stage::Act);
-    let event = AssignmentEvent::Assign(assignment);
-    let AssignmentEvent::Assign(RolloutAssignment { spec, .. }) = &event else { return Err(StreamEnd) };
-    let span = telemetry::span("assign", &spec.rollout.uid, spec.rollout.run);
-    source.payloads.insert_manifests(spec, encode(&event)).instrument(span).await.map_err(|error| {
-        tracing::warn!(%error, rollout = spec.rollout.name, "failed to read the manifests of an assignment");
-        StreamEnd
-    })
 }
 
 #[cfg(test)]

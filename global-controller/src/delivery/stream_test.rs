@@ -101,7 +101,7 @@ async fn rule_49_unsupported_assignments_are_not_sent() {
 }
 
 /// The API level of an agent that predates manifests.
-const OLD_API_LEVEL: i32 = crds::MANIFESTS_API_LEVEL - 1;
+const OLD_API_LEVEL: i32 = crds::PACKAGES_API_LEVEL - 1;
 
 /// Reports on an assignment of `m1` as `member`. Returns the HTTP status and whether the report was stored.
 async fn report(replica: &TestReplica, member: &str, on_behalf_of: &Value) -> (u16, bool) {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::manifests::{self, PayloadCache};
+use super::manifests;
 use super::{AssignmentSource, min_epoch};
 use crate::cache::bus::{DirtySet, Subscription};
 use crate::cache::enrollment::{MemberOnHub, certificates_valid_from, current_record};
@@ -146,7 +146,7 @@ impl Pusher {
                     let client = (self.client_factory)(&recipient, valid_from);
                     let run = &assignment.spec.rollout;
                     let span = telemetry::span("assign", &run.uid, run.run);
-                    let post = post(Arc::clone(&self.source.payloads), client, url, assignment).instrument(span);
+                    let post = post(client, url, assignment).instrument(span);
                     let post = self.posts.spawn(post);
                     self.in_flight.insert(post.id(), key);
                 }
@@ -230,17 +230,13 @@ impl Pusher {
 }
 
 async fn post(
-    payloads: Arc<PayloadCache>,
     client: Result<reqwest::Client, mtls::Error>,
     url: String,
     assignment: RolloutAssignment,
 ) -> (Fence, PostOutcome, std::time::Instant) {
     let started = std::time::Instant::now();
     let fence = assignment.spec.fence;
-    let body = match payloads.insert_manifests(&assignment.spec, super::encode(&assignment)).await {
-        Ok(parts) => parts.concat(),
-        Err(error) => return (fence, PostOutcome::Failed(crate::common::logging::with_causes(&error)), started),
-    };
+    let body = super::encode(&assignment);
     let client = match client {
         Ok(client) => client,
         Err(error) => return (fence, PostOutcome::Failed(crate::common::logging::with_causes(&error)), started),

@@ -8,7 +8,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use crds::{CONTROLLER_MANAGER, JOIN_CONFIG_MAP, MemberCluster, RecordedEvent};
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 use super::ca_rotation::CaSet;
 use crate::cache::enrollment::ENROLLMENT_ANNOTATION;
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::event_queue::EventQueue;
 use crate::common::metrics::{Metrics, SecretLabels};
 use crate::config::Lifetimes;
@@ -31,8 +32,6 @@ pub(super) const MEMBER_CA_SECRET: &str = "rollout-member-ca";
 /// The Secret annotation that requests a new CA, with the value "true". The write that stores the new CA also removes
 /// the annotation, so one request creates one CA.
 pub(super) const REPLACE_ANNOTATION: &str = "rollout.example.com/replace-ca";
-/// Timeout of one request to the hub.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum attempts to update a Secret that other replicas also write.
 pub(super) const MAX_ATTEMPTS: usize = 5;
 /// Number of members per list page, which bounds the size of a response.
@@ -120,7 +119,10 @@ impl CaSecrets {
                 }
                 return Ok(cas);
             }
-            match timeout(REQUEST_TIMEOUT, self.write(name, secret, &cas)).await.with_context(|| self.failure(name))? {
+            match timeout(HUB_REQUEST_TIMEOUT, self.write(name, secret, &cas))
+                .await
+                .with_context(|| self.failure(name))?
+            {
                 Ok(written) => {
                     unusable.set(0);
                     self.report_change(name, &written, &change);
@@ -143,7 +145,7 @@ impl CaSecrets {
     }
 
     async fn read(&self, name: &str) -> Result<Option<Secret>> {
-        let response = timeout(REQUEST_TIMEOUT, self.api().get_opt(name)).await;
+        let response = timeout(HUB_REQUEST_TIMEOUT, self.api().get_opt(name)).await;
         response.with_context(|| self.failure(name))?.with_context(|| self.failure(name))
     }
 
@@ -168,7 +170,7 @@ impl CaSecrets {
         }
         let config_maps: Api<ConfigMap> = Api::namespaced(self.client.clone(), &self.namespace);
         let failure = "failed to check the hub for an earlier installation";
-        let join_config = timeout(REQUEST_TIMEOUT, config_maps.get_opt(JOIN_CONFIG_MAP)).await.context(failure)?;
+        let join_config = timeout(HUB_REQUEST_TIMEOUT, config_maps.get_opt(JOIN_CONFIG_MAP)).await.context(failure)?;
         if join_config.context(failure)?.is_some() {
             return Ok(Some(format!("ConfigMap '{JOIN_CONFIG_MAP}' shows that a CA existed")));
         }
@@ -176,7 +178,7 @@ impl CaSecrets {
         let members: Api<MemberCluster> = Api::all(self.client.clone());
         let mut parameters = ListParams::default().limit(PAGE_SIZE);
         loop {
-            let page = match timeout(REQUEST_TIMEOUT, members.list_metadata(&parameters)).await.context(failure)? {
+            let page = match timeout(HUB_REQUEST_TIMEOUT, members.list_metadata(&parameters)).await.context(failure)? {
                 // The CRD is not installed yet.
                 Err(kube::Error::Api(status)) if status.code == 404 => return Ok(None),
                 page => page.context(failure)?,

@@ -16,7 +16,8 @@ use parking_lot::RwLock;
 use tokio::time::timeout;
 
 use super::ca_rotation::CaSet;
-use super::ca_secrets::{CaSecrets, REQUEST_TIMEOUT};
+use super::ca_secrets::CaSecrets;
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::config::IssuerConfig;
 
 /// Retry interval until the first certificate is issued. The replica cannot work without one.
@@ -155,13 +156,13 @@ impl Issuer {
         let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
         let error_context = || format!("failed to write ConfigMap '{namespace}/{JOIN_CONFIG_MAP}'");
         let on_hub =
-            timeout(REQUEST_TIMEOUT, config_maps.get_opt(JOIN_CONFIG_MAP)).await.with_context(error_context)?;
+            timeout(HUB_REQUEST_TIMEOUT, config_maps.get_opt(JOIN_CONFIG_MAP)).await.with_context(error_context)?;
         let bundle_on_hub = on_hub.with_context(error_context)?.and_then(|map| map.data?.remove(CA_BUNDLE_KEY));
         if previous != Some(&object) || bundle_on_hub != Some(replica_cas.trust_bundle()) {
             let parameters = PatchParams::apply(CONTROLLER_MANAGER).force();
             let apply = Patch::Apply(&object);
             let written = config_maps.patch(JOIN_CONFIG_MAP, &parameters, &apply);
-            timeout(REQUEST_TIMEOUT, written).await.with_context(error_context)?.with_context(error_context)?;
+            timeout(HUB_REQUEST_TIMEOUT, written).await.with_context(error_context)?.with_context(error_context)?;
         }
         Ok(object)
     }

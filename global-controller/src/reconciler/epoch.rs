@@ -20,6 +20,7 @@ use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::time::timeout;
 
 use crate::cache::Caches;
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::metrics::Metrics;
 use crate::common::records::{RecoveryCause, RecoveryRecord, RewindEvidence, decode, put, unchanged};
 use crate::common::{clock, keys};
@@ -28,7 +29,6 @@ use crate::common::{clock, keys};
 pub(super) const CONFIG_MAP: &str = "rollout-epoch";
 /// The key of the epoch in the `ConfigMap`.
 const EPOCH_KEY: &str = "epoch";
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry interval. No decision is possible without an epoch, and the hub may be down for a while.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of seconds that an epoch may be ahead of the clock. A store created with a larger clock error needs
@@ -93,9 +93,10 @@ async fn establish_epoch(
     };
     let epoch_unchanged = unchanged(keys::EPOCH.to_owned(), entry.map(|entry| entry.revision));
     let evidence = rewind_marker.as_ref().and_then(|entry| decode::<RewindEvidence>(keys::REWIND, &entry.value));
+    let on_hub = get_config_map(epoch_store).await?.data.and_then(|data| data.get(EPOCH_KEY)?.parse::<i64>().ok());
     let epoch = reserve_epoch(
         epoch_store,
-        [stored, reported_epoch, evidence.map(|rewind_marker| rewind_marker.fence.epoch)],
+        [stored, on_hub, reported_epoch, evidence.map(|rewind_marker| rewind_marker.fence.epoch)],
         min_epoch,
     )
     .await?;
@@ -105,7 +106,11 @@ async fn establish_epoch(
     operations.extend(rewind_marker.map(|_| Op::Delete { key: keys::REWIND.to_owned() }));
     match store.txn(Some(term_fence), vec![epoch_unchanged], operations).await? {
         TxnOutcome::Committed { revision } => {
-            tracing::warn!(epoch, ?cause, "new store epoch; requesting assignments from members");
+            if stored.is_none() && on_hub.is_none() {
+                tracing::info!(epoch, "initialized a new store");
+            } else {
+                tracing::warn!(epoch, ?cause, "new store epoch; requesting assignments from members");
+            }
             metrics.recoveries.inc();
             caches.mirror.wait_for(revision).await;
             Ok(epoch)
@@ -117,7 +122,8 @@ async fn establish_epoch(
 /// Returns the `ConfigMap`, or an empty one if it does not exist.
 pub(super) async fn get_config_map(hub: &HubEpochStore) -> Result<ConfigMap> {
     let api = config_maps(hub);
-    let found = timeout(REQUEST_TIMEOUT, api.get_opt(CONFIG_MAP)).await.context("request to the hub timed out")??;
+    let found =
+        timeout(HUB_REQUEST_TIMEOUT, api.get_opt(CONFIG_MAP)).await.context("request to the hub timed out")??;
     Ok(found.unwrap_or_default())
 }
 
@@ -127,16 +133,15 @@ pub(super) fn config_maps(hub: &HubEpochStore) -> Api<ConfigMap> {
 
 /// Reserves an epoch above all known ones. It is written to the hub before use: a crash in between only wastes a
 /// number, whereas the reverse order could reuse one.
-async fn reserve_epoch(epoch_store: &HubEpochStore, known_epochs: [Option<i64>; 3], min_epoch: i64) -> Result<i64> {
-    let on_hub = get_config_map(epoch_store).await?.data.and_then(|data| data.get(EPOCH_KEY)?.parse::<i64>().ok());
-    let epoch = next_epoch(clock::now_millis(), known_epochs.into_iter().chain([on_hub]).flatten()).max(min_epoch);
+async fn reserve_epoch(epoch_store: &HubEpochStore, known_epochs: [Option<i64>; 4], min_epoch: i64) -> Result<i64> {
+    let epoch = next_epoch(clock::now_millis(), known_epochs.into_iter().flatten()).max(min_epoch);
     let data = json!({EPOCH_KEY: epoch.to_string()});
     let patch = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}, "data": data});
     let parameters = PatchParams::apply(crds::CONTROLLER_MANAGER).force();
     let patch = Patch::Apply(&patch);
     let api = config_maps(epoch_store);
     let write = api.patch(CONFIG_MAP, &parameters, &patch);
-    timeout(REQUEST_TIMEOUT, write)
+    timeout(HUB_REQUEST_TIMEOUT, write)
         .await
         .context("request to the hub timed out")?
         .context("failed to write the epoch to the hub")?;

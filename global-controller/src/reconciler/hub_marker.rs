@@ -6,7 +6,8 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::epoch::{CONFIG_MAP, HubEpochStore, REQUEST_TIMEOUT, config_maps, get_config_map};
+use super::epoch::{CONFIG_MAP, HubEpochStore, config_maps, get_config_map};
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::records::HubMarker;
 
 /// The key of the counter in the `ConfigMap`.
@@ -28,7 +29,7 @@ pub(super) async fn advance_marker(hub: &HubEpochStore) -> Result<HubMarker> {
     let data = json!({MARKER_KEY: count.to_string()});
     let patch = Patch::Apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}));
     let (api, parameters) = (config_maps(hub), PatchParams::apply(FIELD_MANAGER).force());
-    let write = timeout(REQUEST_TIMEOUT, api.patch(CONFIG_MAP, &parameters, &patch));
+    let write = timeout(HUB_REQUEST_TIMEOUT, api.patch(CONFIG_MAP, &parameters, &patch));
     Ok(parse_marker(&write.await.context("request to the hub timed out")??))
 }
 

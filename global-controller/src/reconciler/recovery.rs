@@ -23,13 +23,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const UPLOAD_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum commit attempts per rollout. The decision loop retries afterwards.
 const MAX_ATTEMPTS: u32 = 20;
+/// A first installation takes these steps too, and its log must not suggest that anything was lost.
+const LOG_TARGET: &str = "global_controller::reconciler";
 
 impl Driver<'_> {
     /// Recovers lost state. Returns `None` when recovery is complete or unnecessary and decisions may start. Otherwise
     /// returns the reason why this replica must stop.
     pub(super) async fn recover(&mut self) -> Option<StopReason> {
         let open_recovery = self.caches.mirror.read().recovery.filter(|recovery| recovery.open)?;
-        tracing::warn!(epoch = open_recovery.epoch, cause = ?open_recovery.cause, "recovering; decisions are blocked until members upload their assignments");
+        tracing::info!(target: LOG_TARGET, epoch = open_recovery.epoch, "waiting for members to upload their assignments");
         wait_for_uploads(self.caches).await;
         for uid in self.caches.rollout_uids() {
             if let Some(stop_reason) = self.adopt_run(&uid).await {
@@ -65,7 +67,7 @@ impl Driver<'_> {
             match self.mark_closed(open_recovery).await {
                 Ok(TxnOutcome::Committed { revision }) => {
                     self.caches.mirror.wait_for(revision).await;
-                    tracing::info!(epoch = open_recovery.epoch, "recovery complete; all known runs were adopted");
+                    tracing::info!(target: LOG_TARGET, epoch = open_recovery.epoch, "the store is in sync with the members");
                     return None;
                 }
                 // The transaction has no conditions, so only the leader-term fence can have failed: there is a new

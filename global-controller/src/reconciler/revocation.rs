@@ -17,11 +17,10 @@ use super::hub_marker::{advance_marker, read_marker};
 use crate::cache::bus::Notification;
 use crate::cache::enrollment::{MemberOnHub, current_record};
 use crate::cache::{Caches, mirror};
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::records::{EnrollmentRecord, HubMarker, decode, put, unchanged};
 use crate::common::{clock, keys};
 
-/// Timeout of one request to the hub.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry delay for a record that could not be updated. Replicas reject the affected certificates in the meantime.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -83,7 +82,7 @@ impl Revoker {
         let entry = self.store.get(&key).await?;
         let stored = entry.as_ref().and_then(|entry| decode::<EnrollmentRecord>(&key, &entry.value));
         let members: Api<MemberCluster> = Api::all(self.hub.client.clone());
-        let live = timeout(REQUEST_TIMEOUT, members.get_metadata_opt(name))
+        let live = timeout(HUB_REQUEST_TIMEOUT, members.get_metadata_opt(name))
             .await
             .context("request to the hub timed out")??;
         let is_before_enrollment = match stored.as_ref().and_then(|stored| stored.hub_marker.as_ref()) {

@@ -17,13 +17,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::backoff::Backoff;
 use crate::common::event_queue::QueuedEvent;
 
 /// The namespace for Events of cluster-scoped objects.
 const NAMESPACE: &str = "default";
-/// Timeout of one attempt.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of rejections after which an Event is dropped.
 const MAX_REJECTIONS: u32 = 5;
 /// How long an Event waits for an unreachable hub. The hub itself retains Events for one hour.
@@ -82,7 +81,7 @@ async fn create_with_retries(events: &Api<Event>, event: &Event) {
     let (mut rejections, mut backoff, started_at) = (0, Backoff::new(BACKOFF.0, BACKOFF.1), Instant::now());
     loop {
         let create = events.create(&parameters, event);
-        let (error, is_rejected) = match tokio::time::timeout(REQUEST_TIMEOUT, create).await {
+        let (error, is_rejected) = match tokio::time::timeout(HUB_REQUEST_TIMEOUT, create).await {
             Ok(Ok(_)) => return,
             // An earlier attempt succeeded, possibly by a previous leader.
             Ok(Err(kube::Error::Api(status))) if status.code == 409 => return,

@@ -9,9 +9,8 @@ use anyhow::Result;
 use tokio::sync::Semaphore;
 
 use crate::cache::hub::ObjectSize;
+use crate::common::HUB_REQUEST_TIMEOUT;
 
-/// Timeout of a write to a small object.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a write to a larger object: as long as the client's read timeout of 30s allows. Cancelling a write wastes
 /// the API server's work, and a write that is always cancelled would keep a rollout from being deleted.
 const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(29);
@@ -37,7 +36,7 @@ impl Default for WriteSlots {
             // The API server needs up to 100 MiB for each of these writes, and gigabytes for an oversized object.
             large: Semaphore::new(2),
             oversized: Semaphore::new(1),
-            timeout: REQUEST_TIMEOUT,
+            timeout: HUB_REQUEST_TIMEOUT,
             large_timeout: LARGE_REQUEST_TIMEOUT,
         }
     }

@@ -19,7 +19,7 @@ use crds::{
     ENROLLMENT_SECRET, HUB_KEY, JOIN_CONFIG_MAP, MEMBER_KEY, MemberCluster, MemberClusterSpec, TOKEN_KEY, short_sha256,
 };
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
-use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service, ServiceAccount};
 use kube::Api;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
@@ -56,7 +56,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
     let hub_namespace = controller_namespace(connection, arguments.controller_namespace.as_deref()).await?;
     let installation = Installation::plan((!print_only).then_some(&member_access), &hub_namespace, arguments).await?;
     let namespace = &installation.namespace;
-    wait_for_controller(hub, &hub_namespace, arguments).await;
+    wait_for_controller(hub, &hub_namespace, arguments).await?;
     let holder = if print_only {
         NameHolder::Unknown
     } else {
@@ -115,27 +115,62 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &En
 
 /// Waits for a newly installed controller to create the CRDs and the join `ConfigMap`.
 ///
-/// Errors are ignored here and reported by the step that needs the missing object.
+/// Fails if no controller is ready by then. Other errors are reported by the step that needs the missing object.
 async fn wait_for_controller(
     hub: &HubClient,
     namespace: &str,
     EnrollArguments { name, wait_seconds, agentless, .. }: &EnrollArguments,
-) {
+) -> Result<()> {
     let config_maps: Api<ConfigMap> = Api::namespaced(hub.client(), namespace);
     let members: Api<MemberCluster> = Api::all(hub.client());
     let list_one = ListParams::default().limit(1);
-    for elapsed_seconds in 0..*wait_seconds {
+    for elapsed_seconds in 0..=*wait_seconds {
         let list_result = with_timeout(async { Ok(members.list_metadata(&list_one).await) }).await;
         let crd_missing = matches!(list_result, Ok(Err(kube::Error::Api(status))) if status.code == 404);
         if !crd_missing && (*agentless || !matches!(with_timeout(config_maps.get_opt(JOIN_CONFIG_MAP)).await, Ok(None)))
         {
-            return;
+            return Ok(());
         }
         if elapsed_seconds == 0 {
             eprintln!("{name}: waiting up to {wait_seconds}s for the controller to start in hub namespace {namespace}");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    let pods: Api<Pod> = Api::namespaced(hub.client(), namespace);
+    let selector = format!("app.kubernetes.io/name={SERVICE}");
+    let cause = match with_timeout(pods.list(&ListParams::default().labels(&selector))).await {
+        Ok(pods) => match pods.iter().map(describe_unready).collect::<Option<Vec<_>>>() {
+            None => return Ok(()),
+            Some(causes) => causes.into_iter().next().unwrap_or_else(|| "it has no pods".to_owned()),
+        },
+        Err(error) => format!("its pods cannot be listed ({error})"),
+    };
+    bail!(
+        "the controller in hub namespace {namespace} is not ready after {wait_seconds}s: {cause}. For details, run: kubectl describe -n {namespace} statefulset,pod -l {selector}"
+    )
+}
+
+/// Returns why a pod is not ready, or `None` if it is.
+fn describe_unready(pod: &Pod) -> Option<String> {
+    let status = pod.status.clone().unwrap_or_default();
+    let conditions = status.conditions.unwrap_or_default();
+    if conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True") {
+        return None;
+    }
+    let mut details = Vec::from_iter(status.phase);
+    details.extend(
+        conditions
+            .into_iter()
+            .filter(|condition| condition.type_ == "PodScheduled")
+            .filter_map(|condition| condition.message),
+    );
+    for container in status.container_statuses.into_iter().flatten() {
+        for state in container.state.into_iter().chain(container.last_state) {
+            details.extend(state.waiting.into_iter().flat_map(|waiting| [waiting.reason, waiting.message]).flatten());
+            details.extend(state.terminated.map(|exit| format!("exit code {}", exit.exit_code)));
+        }
+    }
+    Some(format!("pod {} is {}", pod.metadata.name.as_deref().unwrap_or_default(), details.join(": ")))
 }
 
 /// The hub settings that an agent needs to join.
@@ -449,6 +484,16 @@ async fn wait_for_agent(hub: &HubClient, arguments: &EnrollArguments, namespace:
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unready_controller_is_explained() {
+        let scheduled = json!({"type": "PodScheduled", "status": "False", "message": "unbound claim"});
+        let pod = json!({"metadata": {"name": "c-0"}, "status": {"phase": "Pending", "conditions": [scheduled]}});
+        assert_eq!(
+            describe_unready(&serde_json::from_value(pod).unwrap()).unwrap(),
+            "pod c-0 is Pending: unbound claim"
+        );
+    }
 
     #[test]
     fn agent_is_externally_managed_once_another_manager_sets_a_pod_field() {

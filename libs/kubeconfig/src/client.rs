@@ -1,11 +1,11 @@
 //! The HTTP stack of a client, which renews its credentials and follows rotated files.
 
-use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use client_tls::Trust;
 use http::header::{AUTHORIZATION, LOCATION};
-use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_timeout::TimeoutConnector;
@@ -27,10 +27,14 @@ use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 use crate::Error;
 use crate::credentials::Credentials;
-use crate::tls::{self, Trust};
 
 /// The minimum interval between renewals, so that rejected requests do not each start a plugin.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+/// The delays before the retries after an internal error or a lost connection, in milliseconds. A reconcile sends
+/// dozens of requests, and would never finish on a flaky API server if each error restarted it.
+const ERROR_RETRY_MILLIS: [u64; 3] = [50, 150, 400];
+/// A slower internal error is not retried. It usually names a webhook that timed out, and the caller needs that message.
+const MAX_RETRIED_ATTEMPT: Duration = Duration::from_secs(5);
 
 /// The HTTP stack of a client.
 pub type Service = BoxService<Request<Body>, Response<Box<DynBody>>, BoxError>;
@@ -43,9 +47,14 @@ type Pool = hyper_util::client::legacy::Client<TimeoutConnector<HttpsConnector<D
 #[derive(Clone, Copy, Debug)]
 pub struct ProxiedRequest;
 
-/// Retries all requests except a [`ProxiedRequest`].
+/// Retries the requests that an overloaded API server fails.
 #[derive(Clone)]
-struct ApiServerRetry(RetryPolicy);
+struct ApiServerRetry {
+    /// Handles 429, 503 and 504, and obeys `Retry-After`.
+    throttling: RetryPolicy,
+    errors: usize,
+    sent_at: Instant,
+}
 
 impl<B> Policy<Request<Body>, Response<B>, BoxError> for ApiServerRetry {
     type Future = tokio::time::Sleep;
@@ -55,11 +64,27 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for ApiServerRetry {
         request: &mut Request<Body>,
         result: &mut Result<Response<B>, BoxError>,
     ) -> Option<Self::Future> {
-        if request.extensions().get::<ProxiedRequest>().is_some() { None } else { self.0.retry(request, result) }
+        // The holder of a Lease counts from the time of each attempt, so it retries by itself.
+        let is_lease = request.uri().path().contains("/apis/coordination.k8s.io/");
+        if is_lease || request.extensions().get::<ProxiedRequest>().is_some() {
+            return None;
+        }
+        let has_failed = match result {
+            Ok(response) => matches!(response.status().as_u16(), 500 | 502),
+            Err(error) => error.is::<hyper_util::client::legacy::Error>(),
+        };
+        // A creation may have succeeded. Other requests are idempotent or have a precondition.
+        if has_failed && request.method() != Method::POST && self.sent_at.elapsed() < MAX_RETRIED_ATTEMPT {
+            let delay = Duration::from_millis(*ERROR_RETRY_MILLIS.get(self.errors)?);
+            self.errors += 1;
+            return Some(tokio::time::sleep(delay));
+        }
+        self.throttling.retry(request, result)
     }
 
     fn clone_request(&mut self, request: &Request<Body>) -> Option<Request<Body>> {
-        Policy::<_, Response<B>, _>::clone_request(&mut self.0, request)
+        self.sent_at = Instant::now();
+        Policy::<_, Response<B>, _>::clone_request(&mut self.throttling, request)
     }
 }
 
@@ -87,9 +112,10 @@ pub fn connect_with_token(config: &Config, token: &str) -> Result<ClientBuilder<
 
 fn build(config: Config, credentials: Credentials) -> Result<ClientBuilder<Service>, Error> {
     let headers = config.extra_headers_layer().map_err(|error| Error(format!("invalid user.as: {error}")))?;
+    let retry = ApiServerRetry { throttling: RetryPolicy::server_retry(), errors: 0, sent_at: Instant::now() };
     let stack = ServiceBuilder::new()
         .layer(config.base_uri_layer())
-        .option_layer(config.default_retry.then(|| RetryLayer::new(ApiServerRetry(RetryPolicy::server_retry()))))
+        .option_layer(config.default_retry.then(|| RetryLayer::new(retry)))
         .layer(headers);
     let namespace = config.default_namespace.clone();
     let (now, lifetime) = (Instant::now(), credentials.lifetime);
@@ -172,16 +198,16 @@ impl Transport {
 
     /// Names the server and the cause of a connection or TLS error.
     fn describe(&self, error: hyper_util::client::legacy::Error) -> BoxError {
-        let causes = std::iter::successors(error.source(), |cause| match cause.downcast_ref::<std::io::Error>() {
-            // `source` skips the error that an I/O error wraps.
-            Some(io) => io.get_ref().map(|inner| inner as &dyn StdError),
-            None => (*cause).source(),
+        let explanation = client_tls::causes(&error).find_map(|cause| match cause.downcast_ref()? {
+            error @ rustls::Error::InvalidCertificate(rustls::CertificateError::NotValidForNameContext { .. }) => {
+                Some(format!("{error}; correct the server or set tls-server-name"))
+            }
+            error => client_tls::explain(error),
         });
-        let explanation = causes.clone().find_map(|cause| tls::explain(cause.downcast_ref()?));
         if explanation.is_none() && !error.is_connect() {
             return error.into();
         }
-        let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
+        let mut texts: Vec<_> = client_tls::causes(&error).skip(1).map(ToString::to_string).collect();
         texts.dedup();
         let server = self.config.cluster_url.to_string();
         let proxy = self.config.proxy_url.as_ref().and_then(Uri::host).map(|host| format!(" through proxy {host}"));
@@ -203,19 +229,20 @@ impl Session {
     /// Creates a session. It keeps the connections of `previous` unless a certificate has changed.
     fn new(config: &Config, credentials: Credentials, previous: Option<&Self>) -> Result<Self, Error> {
         let Credentials { authorization, identity, .. } = credentials;
-        let rotated = config.root_cert_file.as_ref().and_then(|path| tls::parse_roots(&std::fs::read(path).ok()?).ok());
+        let rotated =
+            config.root_cert_file.as_ref().and_then(|path| client_tls::parse_roots(&std::fs::read(path).ok()?).ok());
         let trust = match rotated.or_else(|| config.root_cert.clone()) {
             _ if config.accept_invalid_certs => Trust::Any,
             Some(roots) => Trust::Roots(roots),
             // Without TLS, a system that has no certificates must not fail.
             None if config.cluster_url.scheme_str() == Some("http") && config.proxy_url.is_none() => Trust::Any,
-            None => Trust::System,
+            None => Trust::System(Vec::new()),
         };
         let (pool, certificate_expiry) =
             if let Some(same) = previous.filter(|previous| previous.trust == trust && previous.identity == identity) {
                 (same.pool.clone(), same.certificate_expiry)
             } else {
-                let (tls, expiry) = tls::client_config(&trust, identity.as_ref())?;
+                let (tls, expiry) = client_tls::client_config(&trust, identity.as_ref())?;
                 (create_pool(config, tls)?, expiry)
             };
         Ok(Self { pool, authorization, trust, identity, certificate_expiry })

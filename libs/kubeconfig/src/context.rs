@@ -10,7 +10,7 @@ use kube::Config;
 use kube::config::{AuthInfo, Cluster, ExecAuthCluster, Kubeconfig};
 
 use crate::credentials::read_field;
-use crate::{Error, read, tls};
+use crate::{Error, read};
 
 /// The cluster extension that is passed to an exec plugin.
 const EXEC_EXTENSION: &str = "client.authentication.k8s.io/exec";
@@ -114,7 +114,7 @@ pub fn to_config(selected: &Kubeconfig) -> Result<Config, Error> {
     let mut config = Config::new(server.map_err(|_| Error("cluster.server is not a valid URL".to_owned()))?);
     let (ca_data, ca_file) = (cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref());
     let ca = read_field("cluster.certificate-authority", ca_data, ca_file)?;
-    config.root_cert = ca.as_deref().map(tls::parse_roots).transpose()?;
+    config.root_cert = ca.as_deref().map(client_tls::parse_roots).transpose()?;
     config.root_cert_file = ca_file.filter(|_| ca_data.is_none()).map(PathBuf::from);
     config.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or_default();
     config.tls_server_name.clone_from(&cluster.tls_server_name);

@@ -7,7 +7,6 @@ mod client;
 mod context;
 mod credentials;
 mod file;
-mod tls;
 
 pub use client::{ProxiedRequest, Service, connect, connect_with_token};
 pub use context::{load, select_context, to_config};
@@ -17,3 +16,9 @@ pub use file::{parse, read};
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(String);
+
+impl From<client_tls::Error> for Error {
+    fn from(error: client_tls::Error) -> Self {
+        Self(error.to_string())
+    }
+}

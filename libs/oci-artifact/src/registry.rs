@@ -1,19 +1,16 @@
 //! Pushes and pulls artifacts.
 //!
-//! Pushes use `oci-client`. Pulls send their own requests, because `oci-client` reads manifests, tokens and error
-//! responses without a size limit, which would let one registry exhaust the controller's memory.
+//! This module sends its own requests. `oci-client` cannot use our TLS settings, and reads responses without a size
+//! limit, which would let one registry exhaust the controller's memory.
 
 use std::time::Duration;
 
-use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientProtocol};
-use oci_client::errors::OciDistributionError;
+use oci_client::Reference;
 use oci_client::manifest::{
     IMAGE_CONFIG_MEDIA_TYPE, IMAGE_DOCKER_CONFIG_MEDIA_TYPE, IMAGE_MANIFEST_LIST_MEDIA_TYPE, IMAGE_MANIFEST_MEDIA_TYPE,
     OCI_IMAGE_INDEX_MEDIA_TYPE, OCI_IMAGE_MEDIA_TYPE,
 };
-use oci_client::secrets::RegistryAuth;
-use oci_client::{Reference, RegistryOperation};
-use reqwest::header::{ACCEPT, HeaderValue, WWW_AUTHENTICATE};
+use reqwest::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
@@ -46,7 +43,7 @@ const PULL_DEADLINE: Duration = Duration::from_mins(1);
 /// Longer than for a pull, because a workstation's uplink may be slow.
 const PUSH_DEADLINE: Duration = Duration::from_mins(5);
 
-/// How to connect to a registry. Requires a process-wide rustls crypto provider.
+/// How to connect to a registry.
 #[derive(Clone, Default)]
 pub struct Registry {
     /// The user name and password.
@@ -77,48 +74,34 @@ impl Registry {
         .to_string();
         let digest = sha256(manifest.as_bytes());
         let reference = parse_url(url, &digest["sha256:".len()..][..12])?;
-        let upload = Box::pin(self.upload(&reference, [config, layer], manifest));
-        within(PUSH_DEADLINE, upload).await?.map_err(|error| match error {
-            OciDistributionError::AuthenticationFailure(_)
-            | OciDistributionError::UnauthorizedError { .. }
-            | OciDistributionError::ServerError { code: 401 | 403, .. } => Error::Unauthorized,
-            error => Error::request(&error),
-        })?;
+        // The read timeout would also limit the upload.
+        let mut session = self.connect(reference.clone(), "pull,push", PUSH_DEADLINE)?;
+        within(PUSH_DEADLINE, Box::pin(session.upload([config, layer], manifest))).await??;
         Ok((format!("oci://{}/{}", reference.registry(), reference.repository()), digest))
     }
 
-    async fn upload(&self, to: &Reference, blobs: [Vec<u8>; 2], manifest: String) -> Result<(), OciDistributionError> {
-        let roots = self.ca.iter().map(|pem| Certificate { encoding: CertificateEncoding::Pem, data: pem.clone() });
-        let client = oci_client::Client::try_from(ClientConfig {
-            protocol: if self.plain_http { ClientProtocol::Http } else { ClientProtocol::Https },
-            extra_root_certificates: roots.collect(),
-            // Not all registries support chunked uploads.
-            use_monolithic_push: true,
-            connect_timeout: Some(IDLE_TIMEOUT),
-            user_agent: USER_AGENT,
-            ..ClientConfig::default()
-        })?;
-        let auth = self.credentials.clone().map(|(user, password)| RegistryAuth::Basic(user, password));
-        client.auth(to, &auth.unwrap_or(RegistryAuth::Anonymous), RegistryOperation::Push).await?;
-        for blob in blobs {
-            let digest = sha256(&blob);
-            client.push_blob(to, blob, &digest).await?;
-        }
-        client.push_manifest_raw(to, manifest, HeaderValue::from_static(OCI_IMAGE_MEDIA_TYPE)).await.map(drop)
+    fn connect(
+        &self,
+        reference: Reference,
+        actions: &'static str,
+        read_timeout: Duration,
+    ) -> Result<Session<'_>, Error> {
+        let roots = self.ca.as_deref().map_or(Ok(Vec::new()), client_tls::parse_roots);
+        let builder = roots.and_then(|roots| client_tls::http_client(&client_tls::Trust::System(roots), None));
+        let client = builder
+            .map_err(|error| Error::request(&error))?
+            // This also applies to redirects and to the token service.
+            .https_only(!self.plain_http)
+            .connect_timeout(IDLE_TIMEOUT)
+            .read_timeout(read_timeout)
+            .user_agent(USER_AGENT)
+            .build()?;
+        Ok(Session { registry: self, client, reference, actions, authorization: Authorization::None })
     }
 
     /// Returns the layer of the artifact with this digest, after verifying both. At most 8 MiB, within one minute.
     pub async fn pull(&self, url: &str, digest: &str) -> Result<Vec<u8>, Error> {
-        let client = reqwest::Client::builder()
-            // This also applies to redirects and to the token service.
-            .https_only(!self.plain_http)
-            .tls_certs_merge(reqwest::Certificate::from_pem_bundle(self.ca.as_deref().unwrap_or_default())?)
-            .connect_timeout(IDLE_TIMEOUT)
-            .read_timeout(IDLE_TIMEOUT)
-            .user_agent(USER_AGENT)
-            .build()?;
-        let mut pull =
-            Pull { registry: self, client, reference: parse_url(url, "")?, authorization: Authorization::None };
+        let mut pull = self.connect(parse_url(url, "")?, "pull", IDLE_TIMEOUT)?;
         let download = async {
             let layer = find_layer(&pull.fetch("artifact", "manifests", digest, MAX_METADATA_BYTES).await?)?;
             pull.fetch("layer", "blobs", &layer.digest, layer.size).await
@@ -134,11 +117,13 @@ impl Registry {
     }
 }
 
-/// The state of one pull.
-struct Pull<'a> {
+/// The state of one pull or push.
+struct Session<'a> {
     registry: &'a Registry,
     client: reqwest::Client,
     reference: Reference,
+    /// The actions in the scope of a token.
+    actions: &'static str,
     authorization: Authorization,
 }
 
@@ -148,7 +133,7 @@ enum Authorization {
     Bearer(String),
 }
 
-impl Pull<'_> {
+impl Session<'_> {
     /// Downloads and verifies a manifest or a blob. `name` describes it in errors.
     async fn fetch(
         &mut self,
@@ -158,23 +143,52 @@ impl Pull<'_> {
         limit: usize,
     ) -> Result<Vec<u8>, Error> {
         check_digest(digest)?;
-        let scheme = if self.registry.plain_http { "http" } else { "https" };
-        let (host, repository) = (self.reference.resolve_registry(), self.reference.repository());
-        let request = self.client.get(format!("{scheme}://{host}/v2/{repository}/{endpoint}/{digest}")).build()?;
-        let url = request.url();
-        let mut response = self.get(url).send().await?;
-        // The target of a redirect may not ask for the credentials.
-        if response.status() == StatusCode::UNAUTHORIZED && response.url().origin() == url.origin() {
-            self.authorization = self.authenticate(response).await?;
-            response = self.get(url).send().await?;
-        }
+        let request = self.client.get(self.url(&format!("{endpoint}/{digest}"))).header(ACCEPT, ACCEPTED.join(", "));
+        let response = self.send(request).await?;
         let body = read_body(response, name, limit).await?;
         let actual = sha256(&body);
         if actual == digest { Ok(body) } else { Err(Error::DigestMismatch { expected: digest.to_owned(), actual }) }
     }
 
-    fn get(&self, url: &reqwest::Url) -> RequestBuilder {
-        let request = self.client.get(url.clone()).header(ACCEPT, ACCEPTED.join(", "));
+    /// Uploads each blob in one piece, because not all registries support chunks, and then the manifest.
+    async fn upload(&mut self, blobs: [Vec<u8>; 2], manifest: String) -> Result<(), Error> {
+        for blob in blobs {
+            let started = self.send(self.client.post(self.url("blobs/uploads/")).header(CONTENT_LENGTH, 0)).await?;
+            check_status(&started, "repository")?;
+            let location =
+                started.headers().get(LOCATION).and_then(|path| started.url().join(path.to_str().ok()?).ok());
+            let location =
+                location.ok_or_else(|| Error::Request("the registry named no upload location".to_owned()))?;
+            let request = self.client.put(location).query(&[("digest", sha256(&blob))]);
+            check_status(
+                &self.send(request.header(CONTENT_TYPE, "application/octet-stream").body(blob)).await?,
+                "layer",
+            )?;
+        }
+        let request = self.client.put(self.url(&format!("manifests/{}", self.reference.tag().unwrap_or_default())));
+        check_status(&self.send(request.header(CONTENT_TYPE, OCI_IMAGE_MEDIA_TYPE).body(manifest)).await?, "artifact")
+    }
+
+    fn url(&self, path: &str) -> String {
+        let scheme = if self.registry.plain_http { "http" } else { "https" };
+        format!("{scheme}://{}/v2/{}/{path}", self.reference.resolve_registry(), self.reference.repository())
+    }
+
+    /// Sends a request, and repeats it once if the registry asks for credentials. The target of a redirect may not ask.
+    async fn send(&mut self, request: RequestBuilder) -> Result<Response, Error> {
+        let origin = self.client.get(self.url("")).build()?.url().origin();
+        let repetition = request.try_clone();
+        let response = self.authorize(request).send().await?;
+        match repetition {
+            Some(request) if response.status() == StatusCode::UNAUTHORIZED && response.url().origin() == origin => {
+                self.authorization = self.authenticate(response).await?;
+                Ok(self.authorize(request).send().await?)
+            }
+            _ => Ok(response),
+        }
+    }
+
+    fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
         match &self.authorization {
             Authorization::None => request,
             Authorization::Basic => self.registry.with_credentials(request),
@@ -190,7 +204,7 @@ impl Pull<'_> {
             access_token: Option<String>,
         }
         let Some(realm) = bearer_parameter(&rejection, "realm") else { return Ok(Authorization::Basic) };
-        let scope = format!("repository:{}:pull", self.reference.repository());
+        let scope = format!("repository:{}:{}", self.reference.repository(), self.actions);
         let query = [("scope", Some(scope)), ("service", bearer_parameter(&rejection, "service"))];
         let response = self.registry.with_credentials(self.client.get(realm).query(&query)).send().await?;
         let grant = serde_json::from_slice::<Grant>(&read_body(response, "token", MAX_METADATA_BYTES).await?).ok();
@@ -206,14 +220,18 @@ fn bearer_parameter(response: &Response, name: &str) -> Option<String> {
     bearer.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_unescaped())
 }
 
+fn check_status(response: &Response, name: &'static str) -> Result<(), Error> {
+    match response.status() {
+        status if status.is_success() => Ok(()),
+        StatusCode::NOT_FOUND => Err(Error::NotFound(name)),
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Unauthorized),
+        status => Err(Error::Request(format!("HTTP {status} for the {name}"))),
+    }
+}
+
 /// Reads a successful response. The body of any other is never read, so a redirect cannot leak it into a condition.
 async fn read_body(mut response: Response, name: &'static str, limit: usize) -> Result<Vec<u8>, Error> {
-    match response.status() {
-        StatusCode::OK => {}
-        StatusCode::NOT_FOUND => return Err(Error::NotFound(name)),
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => return Err(Error::Unauthorized),
-        status => return Err(Error::Request(format!("HTTP {status} for the {name}"))),
-    }
+    check_status(&response, name)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         if body.len() + chunk.len() > limit {

@@ -64,9 +64,9 @@ pub struct Config {
 }
 
 impl Config {
-    /// The default tick of 18 ms. An election starts within 180 to 360 ms, and a process can stall for 144 ms without
-    /// triggering one. Disk stalls of 122 ms were observed, but ticks do not wait for the disk.
-    pub const TICK: Duration = Duration::from_millis(18);
+    /// The default tick, which gives the election timeout of etcd: 1 to 2 s. A process can stall for 800 ms without
+    /// triggering an election.
+    pub const TICK: Duration = Duration::from_millis(100);
 }
 
 /// Sizes and intervals that tests reduce.

@@ -9,7 +9,7 @@ use crate::apply::snapshot::{SavedObject, Snapshot};
 use crate::cluster::assignment::fixtures::{accepted, with_status};
 use crate::testing::objects::{
     OWN_MANAGER, config_map, config_map_ref, created_entry, live, managed_entry, manifest_assignment, owned_config_map,
-    ready,
+    ready, with_bundle,
 };
 
 fn reported_assignment(assignment: &RolloutAssignment, applied: Option<&str>) -> Assignment {
@@ -30,10 +30,8 @@ fn state() -> ManifestState {
 
 #[test]
 fn apply_prunes_objects_of_earlier_revisions() {
-    let assignment = reported_assignment(
-        &manifest_assignment(&[config_map("a", json!({"x": "new"})), config_map("d", json!({}))]),
-        None,
-    );
+    let objects = [config_map("a", json!({"x": "new"})), config_map("d", json!({}))];
+    let assignment = with_bundle(reported_assignment(&manifest_assignment(), None), &objects);
     let desired = desired_state(&assignment, &state(), "").unwrap();
     let names: Vec<&str> = desired.objects.iter().map(|target| target.object.name.as_str()).collect();
     assert_eq!((desired.hash.as_str(), names, desired.is_rollback), ("desired", vec!["a", "d"], false));
@@ -45,9 +43,9 @@ fn apply_prunes_objects_of_earlier_revisions() {
 fn rule_66_variables_cannot_rename_objects_or_exhaust_memory() {
     let is_accepted = |names: &[&str]| {
         let objects: Vec<_> = names.iter().map(|name| config_map(name, json!({"x": "${A}".repeat(200)}))).collect();
-        let mut assignment = manifest_assignment(&objects);
+        let mut assignment = manifest_assignment();
         assignment.spec.manifests.as_mut().unwrap().variables.insert("A".to_owned(), "a".repeat(4_000));
-        desired_state(&reported_assignment(&assignment, None), &state(), "").is_ok()
+        desired_state(&with_bundle(reported_assignment(&assignment, None), &objects), &state(), "").is_ok()
     };
     assert_eq!([is_accepted(&["a"]), is_accepted(&["a", "b"]), is_accepted(&["${A}"])], [true, false, false]);
 }
@@ -55,7 +53,7 @@ fn rule_66_variables_cannot_rename_objects_or_exhaust_memory() {
 #[test]
 fn rule_42_lost_manifests_prune_nothing() {
     for intent in [Intent::Observe, Intent::Apply] {
-        let mut lost = manifest_assignment(&[]);
+        let mut lost = manifest_assignment();
         lost.spec.intent = intent;
         assert_eq!(
             desired_state(&reported_assignment(&lost, Some("desired")), &state(), "").unwrap_err().to_string(),
@@ -66,7 +64,7 @@ fn rule_42_lost_manifests_prune_nothing() {
 
 #[test]
 fn rule_13_rollback_targets_the_snapshot() {
-    let mut rollback = manifest_assignment(&[]);
+    let mut rollback = manifest_assignment();
     rollback.spec.intent = Intent::Rollback;
     let desired = desired_state(&reported_assignment(&rollback, Some("desired")), &state(), "").unwrap();
     assert_eq!((desired.hash.as_str(), desired.is_rollback), ("before", true));
@@ -80,7 +78,7 @@ fn rule_13_rollback_targets_the_snapshot() {
 
 #[test]
 fn rule_57_rollback_restores_pruned_object_unless_another_rollout_has_it() {
-    let mut rollback = manifest_assignment(&[]);
+    let mut rollback = manifest_assignment();
     rollback.spec.intent = Intent::Rollback;
     let mut pruned = state();
     pruned.remove_entry(&config_map_ref("a"));
@@ -94,7 +92,7 @@ fn rule_57_rollback_restores_pruned_object_unless_another_rollout_has_it() {
 
 #[test]
 fn rule_13_rollback_without_snapshot_fails_unless_nothing_was_applied() {
-    let mut rollback = manifest_assignment(&[]);
+    let mut rollback = manifest_assignment();
     rollback.spec.intent = Intent::Rollback;
     let lost =
         desired_state(&reported_assignment(&rollback, Some("desired")), &ManifestState::default(), "ConfigMap x/y")
@@ -161,7 +159,7 @@ fn object_is_in_sync_when_it_matches_last_apply() {
 
 #[test]
 fn rollback_compares_only_field_values() {
-    let mut rollback = manifest_assignment(&[]);
+    let mut rollback = manifest_assignment();
     rollback.spec.intent = Intent::Rollback;
     let desired = desired_state(&reported_assignment(&rollback, Some("desired")), &state(), "").unwrap();
     let untouched = owned_config_map("a", "u1", json!({"x": "old", "theirs": "1"}));
@@ -188,9 +186,12 @@ fn custom_replicas_path_is_preserved() {
 #[test]
 fn reserved_label_and_duplicates_are_rejected() {
     let validate = |objects: &[Value]| {
-        let desired =
-            desired_state(&reported_assignment(&manifest_assignment(objects), None), &ManifestState::default(), "")
-                .unwrap();
+        let desired = desired_state(
+            &with_bundle(reported_assignment(&manifest_assignment(), None), objects),
+            &ManifestState::default(),
+            "",
+        )
+        .unwrap();
         validate_manifests(&desired, "checkout").unwrap_or_default()
     };
     let labeled = |value: &str| {
@@ -217,7 +218,7 @@ fn reserved_label_and_duplicates_are_rejected() {
 
 #[test]
 fn rule_22_drift_after_rollback_is_detected() {
-    let mut rollback = manifest_assignment(&[]);
+    let mut rollback = manifest_assignment();
     rollback.spec.intent = Intent::Rollback;
     let target =
         desired_state(&reported_assignment(&rollback, Some("desired")), &state(), "").unwrap().objects[0].clone();

@@ -1,4 +1,4 @@
-//! The order in which objects are applied and deleted, and the kinds that are never deleted. No I/O.
+//! The order in which objects are applied and deleted. No I/O.
 
 use crds::ObjectRef;
 
@@ -48,23 +48,6 @@ const LAST_KINDS: [(&str, &str); 7] = [
     ("admissionregistration.k8s.io", "ValidatingWebhookConfiguration"),
 ];
 
-/// Kinds that are never deleted, as (group, kind), because deleting them destroys objects or data that the rollout does
-/// not own.
-const PROTECTED_KINDS: [(&str, &str); 5] = [
-    ("", "Namespace"),
-    ("apiextensions.k8s.io", "CustomResourceDefinition"),
-    ("", "PersistentVolume"),
-    ("", "PersistentVolumeClaim"),
-    ("", "Secret"),
-];
-
-/// The Helm, Argo CD and Flux annotations that exempt an object from pruning, as (key, value).
-pub const NO_PRUNE_ANNOTATIONS: [(&str, &str); 3] = [
-    ("helm.sh/resource-policy", "keep"),
-    ("argocd.argoproj.io/sync-options", "Prune=false"),
-    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
-];
-
 /// Returns true for a Namespace or CRD, which must be ready before other objects are applied.
 pub fn is_applied_first(object: &ObjectRef) -> bool {
     position_of_kind(&FIRST_KINDS, object).is_some()
@@ -88,7 +71,7 @@ pub fn sort_for_deletion<T>(items: &mut [T], object: impl Fn(&T) -> ObjectRef) {
 
 /// Returns true if the agent may delete objects of this kind (rule 20).
 pub fn may_delete(object: &ObjectRef) -> bool {
-    position_of_kind(&PROTECTED_KINDS, object).is_none()
+    !crds::deletion::is_protected_kind(object)
 }
 
 /// Returns an object's sort key in apply order: its phase, then its position within the phase.

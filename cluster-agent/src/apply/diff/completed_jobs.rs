@@ -108,10 +108,10 @@ mod tests {
     }
 
     fn assignment_with(manifest: &Value, completed_ids: &[String]) -> Assignment {
-        let spec = objects::manifest_assignment(std::slice::from_ref(manifest)).spec;
+        let spec = objects::manifest_assignment().spec;
         let mut object = accepted(&spec, None);
         object.status = Some(RolloutAssignmentStatus { completed_jobs: completed_ids.to_vec(), ..Default::default() });
-        Assignment::from_object(&object)
+        objects::with_bundle(Assignment::from_object(&object), std::slice::from_ref(manifest))
     }
 
     #[test]

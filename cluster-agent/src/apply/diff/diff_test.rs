@@ -11,12 +11,13 @@ use crate::cluster::assignment::fixtures::{accepted, with_status};
 use crate::health::readiness;
 use crate::testing::objects::{
     OWN_MANAGER, config_map, config_map_ref, created_entry, live, live_config_maps, managed_entry, manifest_assignment,
-    owned_config_map,
+    owned_config_map, with_bundle,
 };
 
 /// All inputs to one decision.
 struct Case {
     assignment: RolloutAssignment,
+    objects: Vec<Value>,
     /// The outcome reported under the assignment's current fence, and the hash applied at that time.
     reported: Option<(ReportOutcome, Option<&'static str>)>,
     state: ManifestState,
@@ -27,8 +28,15 @@ struct Case {
 impl Case {
     /// Creates a case in which these `ConfigMap`s are to be applied.
     fn new(objects: &[Value], live_values: &[(&str, Option<Value>)]) -> Self {
-        let (assignment, live_objects) = (manifest_assignment(objects), live_config_maps(live_values));
-        Self { assignment, reported: None, state: ManifestState::default(), live_objects, predicted: BTreeMap::new() }
+        let (assignment, live_objects) = (manifest_assignment(), live_config_maps(live_values));
+        Self {
+            assignment,
+            objects: objects.to_vec(),
+            reported: None,
+            state: ManifestState::default(),
+            live_objects,
+            predicted: BTreeMap::new(),
+        }
     }
 
     /// Creates a case in which `ConfigMap` "a" was applied with x = 1 and now has the given live state.
@@ -48,10 +56,11 @@ impl Case {
     }
 
     fn parsed_assignment(&self) -> Assignment {
-        Assignment::from_object(&match self.reported {
+        let assignment = Assignment::from_object(&match self.reported {
             Some((outcome, applied)) => with_status(&self.assignment.spec, outcome, applied),
             None => accepted(&self.assignment.spec, None),
-        })
+        });
+        with_bundle(assignment, &self.objects)
     }
 
     fn with_diff<T>(&self, inspect: impl FnOnce(&Assignment, &ManifestDiff<'_>) -> T) -> T {

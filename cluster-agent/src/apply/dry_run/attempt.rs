@@ -1,7 +1,7 @@
 //! Dry-run requests for a single object: applying over the live object, and creating it from scratch.
 
 use crds::{ObjectRef, short_sha256};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::apply::desired::{DesiredObject, normalize};
 use crate::apply::errors::Error;
@@ -36,7 +36,7 @@ impl Applier {
 
     /// Returns the object that the manifest alone would create, including defaults, or `None` if the API server rejects
     /// a second copy. For a Pod, returns the live object.
-    pub(super) async fn dry_run_create(
+    pub(in crate::apply) async fn dry_run_create(
         &self,
         ctx: &SyncContext<'_>,
         (target, kind): (&DesiredObject, &Kind),
@@ -95,7 +95,7 @@ impl Applier {
         let copy = ObjectRef { name: name.clone(), ..object.clone() };
         body["metadata"]["name"] = name.into();
         if object.kind == "Service" {
-            clear_allocated_addresses(&mut body);
+            clear_allocated_addresses(&mut body, &ctx.live_objects.value(object).unwrap_or_default()["spec"]);
         }
         let options = ApplyOptions { force: true, dry_run: true };
         match objects::apply(&self.client, (&copy, kind), &body, &ctx.manager, options).await {
@@ -130,21 +130,25 @@ fn rename_copy(body: &mut Value, kind: &str, name: &str) -> (String, Option<(&'s
     (full_name, original.map(|original| (field, original)))
 }
 
-/// Removes the IPs and node ports that must be unique to one Service.
-fn clear_allocated_addresses(service: &mut Value) {
+/// Removes the IPs and node ports that the live Service holds, with the spec `live`. Any others must be available.
+fn clear_allocated_addresses(service: &mut Value, live: &Value) {
     let Some(spec) = service.get_mut("spec").and_then(Value::as_object_mut) else { return };
-    if spec.get("clusterIP") != Some(&json!("None")) {
+    if spec.get("clusterIP").is_none_or(|address| address != "None" && *address == live["clusterIP"]) {
         spec.remove("clusterIP");
         spec.remove("clusterIPs");
     }
     spec.remove("healthCheckNodePort");
     for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
-        port.as_object_mut().map(|port| port.remove("nodePort"));
+        if live["ports"].as_array().into_iter().flatten().any(|held| held["nodePort"] == port["nodePort"]) {
+            port.as_object_mut().map(|port| port.remove("nodePort"));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 //! receives it.
 
 use super::staged;
-use crate::apply::desired::{DesiredObject, rollback_targets};
+use crate::apply::desired::{DesiredObject, preserve, rollback_targets};
 use crate::apply::errors::{SyncError, rejections};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::{limits, objects};
@@ -11,7 +11,10 @@ impl Applier {
     /// Dry-runs restoring every object in the snapshot. Returns the rejection message, if any.
     pub(in crate::apply) async fn dry_run_rollback(&self, ctx: &SyncContext<'_>) -> Result<Option<String>, SyncError> {
         let snapshot = ctx.assignment.snapshot_id().and_then(|name| ctx.stored.state.snapshot(name));
-        let targets = snapshot.map(rollback_targets).unwrap_or_default();
+        let mut targets = snapshot.map(rollback_targets).unwrap_or_default();
+        for target in &mut targets {
+            preserve::keep_additions(target, &ctx.live_objects);
+        }
         let mut rejected = Vec::new();
         for target in &targets {
             let Err(sync_error) = limits::hold_responses(self.dry_run_restore(ctx, target, &targets)).await else {
@@ -36,6 +39,9 @@ impl Applier {
         let Some(live) = &ctx.live_objects.value(object) else { return Ok(()) };
         let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else { return Ok(()) };
         let Some(restored) = target.patch(live) else { return Ok(()) };
+        if self.rolls_back_by_replacement(ctx, target, &kind).await? {
+            return Ok(self.check_replacement(object, live).await?);
+        }
         let also_rolls_back =
             |other: &DesiredObject| !other.is_in_sync(None, ctx.live_objects.get(&other.object), &ctx.manager);
         match objects::patch_object(&self.client, (object, &kind), (live, &restored), &ctx.manager, true).await {

@@ -59,14 +59,13 @@ fn truncate_value(value: &Value) -> String {
 
 /// Formats the message for an object that the policy allows but the member's RBAC does not.
 pub(crate) fn not_enabled_message(object: &ObjectRef) -> String {
-    let chart_key = match object.namespace.as_str() {
-        "" => "manifests.cluster".to_owned(),
-        namespace => format!("manifests.namespaced for namespace '{namespace}', or in manifests.cluster,"),
+    let cause = if object.namespace.is_empty() {
+        "ClusterRole is outdated"
+    } else {
+        "Role is outdated or was deleted with the namespace"
     };
-    let group = if object.group().is_empty() { "the core API group" } else { object.group() };
     format!(
-        "{object}: the cluster's RBAC does not allow the agent to apply it; enable {} of {group} in {chart_key} of the agent's chart, or grant it to the kubeconfig's user",
-        object.kind
+        "{object}: the agent's {cause}; upgrade the member chart, or run kubectl clusterrollout permissions -f FILE --apply --member-context CONTEXT"
     )
 }
 
@@ -82,7 +81,7 @@ pub(crate) fn rejection_message(object: &ObjectRef, error: &Error) -> Option<Str
     // RBAC denials read "User … cannot patch resource …". Quotas and webhooks also return 403.
     let is_rbac_denial = error.is_forbidden() && message.contains(" cannot ") && message.contains(" resource ");
     if is_rbac_denial {
-        return Some(format!("{} ({message})", not_enabled_message(object)));
+        return Some(not_enabled_message(object));
     }
     Some(format!("{object}: {}", validation_message(error).unwrap_or_else(|| message.to_owned())))
 }
@@ -165,7 +164,7 @@ mod tests {
         assert!(
             rejection_message(&object(), &api_error(403, rbac))
                 .unwrap()
-                .contains("enable Deployment of apps in manifests.namespaced for namespace 'shop'")
+                .contains("deleted with the namespace; upgrade the member chart")
         );
         let quota = "exceeded quota: pods";
         assert_eq!(

@@ -4,7 +4,7 @@
 //! snapshot ─▶ missing Namespaces and CRDs ─▶ pre hooks ─▶ apply ─▶ ready ─▶ post hooks ─▶ prune ─▶ Healthy
 //! ```
 //!
-//! Hooks are not in the inventory or the snapshot, so drift repair, pruning and rollback never see them.
+//! Drift repair and pruning never see hooks. A rollback restores the hook objects that existed, except Jobs and Pods.
 
 mod plan;
 mod requests;
@@ -16,8 +16,9 @@ use crds::{HookDeletePolicy, HookEvent, Intent, OnDrift, ReportOutcome, Workload
 use self::requests::HookState;
 use crate::apply::desired::{DesiredHook, order};
 use crate::apply::errors::{Error, SyncError};
+use crate::apply::field_set::FieldSet;
 use crate::apply::snapshot::hooks::HookProgress;
-use crate::apply::snapshot::id;
+use crate::apply::snapshot::{SavedObject, id};
 use crate::apply::state_machine::{self, Assessment, LiveState as _, NextStep};
 use crate::apply::{Applier, SyncContext};
 use crate::common::clock::now;
@@ -67,6 +68,7 @@ impl Applier {
                 let event = plan::first_event(&ctx.desired, &ctx.live_objects);
                 let live_hash = id(&ctx.diff().capture_current());
                 self.begin_change(ctx, live_hash).await?;
+                ctx.save_hook_objects();
                 self.begin_event(ctx, event).await?;
             }
         }
@@ -205,6 +207,23 @@ impl Applier {
 }
 
 impl SyncContext<'_> {
+    /// Adds the hook objects that outlive their event to the snapshot. Workloads may read them.
+    fn save_hook_objects(&mut self) {
+        for DesiredHook { target, settings } in &self.desired.hooks {
+            let (object, state) = (&target.object, &mut self.stored.state);
+            let is_temporary =
+                plan::runs_to_completion(object) || settings.delete_policies.contains(&HookDeletePolicy::Succeeded);
+            let Some(live) = self.live_objects.value(object).filter(|_| !is_temporary && !state.has_saved(object))
+            else {
+                continue;
+            };
+            let set = FieldSet::managed_in(&live).union(&FieldSet::content_of(&target.manifest.unpack()));
+            if let Some(snapshot) = &mut state.snapshot {
+                snapshot.objects.push(SavedObject::capture(object, Some(&live), set, false));
+            }
+        }
+    }
+
     /// Returns the progress of the hooks for the desired content. A rollback or other content discards it.
     fn hook_progress(&self) -> Option<&HookProgress> {
         self.stored.state.applying.as_ref().filter(|change| change.hash == self.desired.hash)?.hooks.as_ref()

@@ -47,9 +47,12 @@ impl Applier {
         }
         let lacks_resources = missing != ManifestRules::default();
         missing.pod_security_labels = required.pod_security_labels && !granted.pod_security_labels;
-        missing.rbac_escalation = !granted.rbac_escalation && required.exceeds(&extended);
+        let escalating = required.escalating(&extended);
+        for object in &escalating {
+            missing.add_escalation(object);
+        }
         // If only one of the two options is missing, the dry run names the label or the permission.
-        let is_reported = lacks_resources || (missing.pod_security_labels && missing.rbac_escalation);
+        let is_reported = lacks_resources || (missing.pod_security_labels && !escalating.is_empty());
         Ok(is_reported.then(|| Rejection::Invalid(self.policy.describe_missing(&missing))))
     }
 }

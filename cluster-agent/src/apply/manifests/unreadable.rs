@@ -64,7 +64,7 @@ mod tests {
     use crate::cluster::assignment::fixtures::accepted;
     use crate::health::live_objects::LiveObjects;
     use crate::testing::objects::{
-        OWN_MANAGER, config_map, config_map_ref, live_config_maps, manifest_assignment, owned_config_map,
+        OWN_MANAGER, config_map, config_map_ref, live_config_maps, manifest_assignment, owned_config_map, with_bundle,
     };
 
     fn valve() -> Value {
@@ -107,12 +107,15 @@ mod tests {
 
     #[test]
     fn unreadable_objects_do_not_block_crd_fix() {
-        let crd_fix = Assignment::from_object(&accepted(&manifest_assignment(&[crd(), valve()]).spec, None));
+        let crd_fix =
+            with_bundle(Assignment::from_object(&accepted(&manifest_assignment().spec, None)), &[crd(), valve()]);
         let mut context = context(&crd_fix, ManifestState::default(), LiveObjects::default());
         assert_eq!(context.desired.objects.len(), 1, "only the CRD remains");
         assert!(context.take_blocking_error().is_none());
-        let other =
-            Assignment::from_object(&accepted(&manifest_assignment(&[config_map("a", json!({})), valve()]).spec, None));
+        let other = with_bundle(
+            Assignment::from_object(&accepted(&manifest_assignment().spec, None)),
+            &[config_map("a", json!({})), valve()],
+        );
         let error =
             self::context(&other, ManifestState::default(), LiveObjects::default()).take_blocking_error().unwrap();
         assert!(error.to_string().contains("Valve shop/main") && error.is_persistent());
@@ -126,7 +129,7 @@ mod tests {
         let saved = SavedObject::capture(&config_map_ref("a"), Some(&old), set, true);
         let snapshot = Some(Snapshot { id: "before".to_owned(), objects: vec![saved] });
         let state = ManifestState { snapshot, ..ManifestState::default() };
-        let mut spec = manifest_assignment(&[]).spec;
+        let mut spec = manifest_assignment().spec;
         spec.intent = Intent::Rollback;
         let rollback = Assignment::from_object(&accepted(&spec, None));
         assert!(

@@ -3,10 +3,11 @@
 use std::time::Instant;
 
 use crds::{ObjectRef, OnDrift};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::apply::change_log::WritePurpose;
 use crate::apply::desired::{DesiredObject, order};
+use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
 use crate::apply::field_set::FieldSet;
@@ -217,12 +218,22 @@ impl Applier {
         let Some(kind) = self.find_target_kind(ctx.assignment, object).await? else {
             return Ok(Some(format!("waiting for the API server to serve kind {} of {object}", object.kind)));
         };
+        limits::hold_packed(Box::pin(self.delete_if_replaced(ctx, target, &kind))).await?;
         let (before, applied) = limits::hold_packed(self.write_with_retry(ctx, target, &kind))
             .await
             .map_err(|error| SyncError::classify(object, error))?;
-        if let Some(before) = before.filter(|_| !ctx.desired.is_rollback) {
-            let altered = FieldSet::difference(&before, &applied);
+        let own_fields = FieldSet::applied_by(&ctx.manager, &applied).unwrap_or_default();
+        if !ctx.desired.is_rollback {
+            // A rollback must also remove the fields that only a recreated object has.
+            let altered =
+                before.as_ref().map_or_else(|| own_fields.clone(), |before| FieldSet::difference(before, &applied));
+            let before = before.unwrap_or_else(|| json!({}));
             ctx.stored.state.extend_snapshot(&SavedObject::capture(object, Some(&before), altered, false));
+        }
+        // A Job that was deleted has finished.
+        if !target.is_field_patch && !is_job(object) {
+            let set = own_fields.union(&FieldSet::patched_by(&ctx.manager, &applied));
+            ctx.stored.state.record_applied(SavedObject::capture(object, Some(&applied), set, true));
         }
         let is_new = ctx.live_objects.get(object).is_none() && is_creator(&ctx.manager, &applied);
         // The entry is recorded even if the assessment fails.
@@ -283,7 +294,10 @@ impl Applier {
             return Ok(changed.unwrap_or_else(|| live.clone()));
         }
         let mut body = objects::body(target.manifest.unpack(), &ctx.assignment.spec.rollout.name, live);
-        if let (None, Some(replicas)) = (live, &target.recreate_replicas) {
+        // A replacement must not shrink an autoscaled workload to one replica.
+        let saved = ctx.stored.state.saved(object).and_then(|saved| saved.replicas.as_ref());
+        let saved = saved.filter(|_| target.replicas.find(&body).is_none());
+        if let (None, Some(replicas)) = (live, target.recreate_replicas.as_ref().or(saved)) {
             target.replicas.set(&mut body, replicas);
         }
         let options = ApplyOptions { force: ctx.forces_conflicts(target), dry_run: false };

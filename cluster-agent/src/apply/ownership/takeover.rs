@@ -7,7 +7,6 @@ use crds::WORKLOAD_MANAGER_PREFIX;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::apply::desired::order::NO_PRUNE_ANNOTATIONS;
 use crate::apply::field_set::path::FieldPath;
 use crate::apply::field_set::{
     Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
@@ -223,7 +222,7 @@ impl Adopter<'_> {
 /// member chart relies on them for the namespaces that it creates.
 fn exclude_namespace_protection(set: &mut FieldSet, live: &Value) {
     if live["kind"] == "Namespace" {
-        for (key, _) in NO_PRUNE_ANNOTATIONS {
+        for (key, _) in crds::deletion::KEEP_ANNOTATIONS {
             set.remove(&["metadata", "annotations", key]);
         }
     }

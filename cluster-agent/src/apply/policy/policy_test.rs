@@ -128,7 +128,7 @@ fn rule_47_rollout_cannot_allow_privileged_pods() {
 #[test]
 fn rule_47_roles_and_bindings_cannot_exceed_the_manifest_rules() {
     let enabled = json!({"cluster": {"rules": rules("", &["configmaps", "namespaces", "secrets"])}});
-    let (default, escalating) = (policy(&[], &enabled), policy(&[], &json!({"rbacEscalation": true})));
+    let (default, escalating) = (policy(&[], &enabled), policy(&[], &escalating_rules()));
     let object = |kind: &str, namespace: &str, key: &str, value: Value| json!({"apiVersion": RBAC, "kind": kind, "metadata": {"namespace": namespace, "name": "a"}, key: value});
     let role = |resource: &str, verb: &str| {
         let rule = json!({"apiGroups": [""], "resources": [resource], "verbs": [verb], "resourceNames": ["a"]});
@@ -154,7 +154,7 @@ fn rule_47_roles_and_bindings_cannot_exceed_the_manifest_rules() {
         [binding, object("ClusterRoleBinding", "", "roleRef", reference), object("ClusterRole", "", "rules", json!([]))]
     {
         let message = check_create(&default, &rejected, None).unwrap();
-        assert!(message.contains("manifests.rbacEscalation"), "{message}");
+        assert!(message.contains(".rbacEscalation"), "{message}");
         assert_eq!(check_create(&escalating, &rejected, None), None);
     }
 }
@@ -162,7 +162,7 @@ fn rule_47_roles_and_bindings_cannot_exceed_the_manifest_rules() {
 #[test]
 fn rule_47_role_or_binding_that_a_rollback_could_not_restore_is_not_changed() {
     let enabled = policy(&[], &json!({"cluster": {"rules": rules("", &["configmaps"])}}));
-    let escalating = policy(&[], &json!({"rbacEscalation": true}));
+    let escalating = policy(&[], &escalating_rules());
     let [allowed, excessive] = ["configmaps", "secrets"]
         .map(|resource| json!({"rules": [{"apiGroups": [""], "resources": [resource], "verbs": ["get"]}]}));
     let live_binding = json!({"roleRef": {"kind": "Role", "name": "a"}});
@@ -172,7 +172,7 @@ fn rule_47_role_or_binding_that_a_rollback_could_not_restore_is_not_changed() {
     assert_eq!(enabled.check_restore(&object_ref("v1", "Namespace", "", "shop"), &json!({}), None), None);
     for (object, live, bound) in [(&role, &excessive, None), (&binding, &live_binding, Some(&excessive))] {
         let message = enabled.check_restore(object, live, bound).unwrap();
-        assert!(message.contains("'secrets'") && message.contains("manifests.rbacEscalation"), "{message}");
+        assert!(message.contains("'secrets'") && message.contains(".rbacEscalation"), "{message}");
         assert_eq!(escalating.check_restore(object, live, bound), None);
     }
 }
@@ -187,4 +187,28 @@ fn rule_69_web_checks_need_the_value_and_a_namespace_for_workloads() {
         assert!(enabled.check_web(namespace, "app").is_some(), "{namespace}");
     }
     assert!(Policy { image_namespaces: ["bank".to_owned()].into(), ..enabled }.check_web("shop", "app").is_some());
+}
+
+fn escalating_rules() -> Value {
+    let resources = ["roles", "rolebindings", "clusterroles", "clusterrolebindings"];
+    let rules = json!([{"apiGroups": [rbac::GROUP], "resources": resources}]);
+    let entry = |namespace| json!({"namespace": namespace, "rbacEscalation": true, "rules": rules});
+    json!({"cluster": {"rbacEscalation": true, "rules": rules}, "namespaced": [entry("shop")]})
+}
+
+#[test]
+fn rule_65_escalation_for_an_add_on_does_not_extend_to_other_namespaces() {
+    let binding = |kind: &str, namespace: &str| ObjectRef {
+        api_version: format!("{}/v1", rbac::GROUP),
+        kind: kind.to_owned(),
+        namespace: namespace.to_owned(),
+        name: "admin".to_owned(),
+    };
+    let mut policy = Policy::default();
+    policy.manifests.add("", rbac::GROUP, "rolebindings");
+    for object in [binding("ClusterRoleBinding", ""), binding("RoleBinding", "add-on")] {
+        policy.manifests.add_escalation(&object);
+        assert!(!policy.restricts_content(&object));
+    }
+    assert!(policy.restricts_content(&binding("RoleBinding", "shop")));
 }

@@ -100,6 +100,15 @@ impl Applier {
     }
 }
 
+/// Returns true if the pods of one of the `retained` objects could not restart or find each other without `object`.
+pub(super) fn is_needed_by(object: &ObjectRef, retained: &[ObjectRef], live_objects: &LiveObjects) -> bool {
+    let neighbors = retained.iter().filter(|other| other.namespace == object.namespace && !other.is_same(object));
+    neighbors.filter_map(|other| live_objects.value(other)).any(|live| {
+        references_object(&live["spec"], object)
+            || (object.kind == "Service" && live["spec"]["serviceName"] == *object.name)
+    })
+}
+
 /// A pod or workload: its display name and the indexes of the objects that it references.
 type Referrer = (String, Vec<usize>);
 

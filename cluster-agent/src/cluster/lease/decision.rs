@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 /// The time for which a Lease remains valid after its last renewal.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// The interval between renewals.
-pub const RENEW_INTERVAL: Duration = Duration::from_secs(5);
-/// The time without a successful renewal after which the holder stops acting. This is 5s before another pod may take
-/// over.
-pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
+/// The interval between the starts of two attempts: the retry period of client-go.
+pub const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+/// The time after a successful renewal at which the holder stops acting: as in client-go, one interval and then 10s of
+/// attempts. This is 3s before another pod may take over.
+pub const RENEW_DEADLINE: Duration = Duration::from_secs(12);
 
 /// The relevant fields of an observed Lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

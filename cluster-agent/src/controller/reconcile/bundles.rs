@@ -1,6 +1,6 @@
-//! Fetches the manifests of artifact payloads from the hub, and keeps them in the member (ADR 66).
+//! Fetches manifests from the hub, and keeps them in the member (ADR 66).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{BundleError, BundleRequest, ManifestBundle, Manifests};
@@ -37,13 +37,20 @@ impl BundleStore {
     pub async fn ensure(&self, request: &BundleRequest, slots: &Slots) -> Result<Head, Error> {
         let mut head = self.read_head(&request.rollout).await?;
         if !is_requested(&head, request) {
-            slots.acquire(Lane::Download).await.run(self.download(request, &mut head)).await?;
+            let slot = slots.acquire(Lane::Download).await;
+            let (data, bundle) = slot.run(self.download(request)).await?;
+            if bundle.as_bytes().len() <= Manifests::MAX_INLINE_BYTES {
+                // A slow member must not delay the small payloads of the others.
+                drop(slot);
+            }
+            self.chunks.write(&mut head, data, bundle.as_bytes()).await.map_err(unavailable)?;
         }
         self.cache.index_bundle(request, object_ids(&head));
         Ok(head)
     }
 
-    async fn download(&self, request: &BundleRequest, head: &mut Head) -> Result<(), Error> {
+    /// Returns the data of the head, and the bundle.
+    async fn download(&self, request: &BundleRequest) -> Result<(BTreeMap<String, String>, ManifestBundle), Error> {
         let bytes = self.hub.fetch_bundle(request).await.map_err(|error| match error {
             crate::hub::Error::Status { reason, .. } => Error::Bundle(reason),
             error => unavailable(error),
@@ -60,9 +67,8 @@ impl BundleStore {
             (OBJECTS_KEY, ids.join(" ")),
         ];
         let data = data.map(|(key, value)| (key.to_owned(), value)).into();
-        self.chunks.write(head, data, bundle.as_bytes()).await.map_err(unavailable)?;
         tracing::info!(rollout = request.rollout, objects = ids.len(), json_bytes, "fetched manifests from the hub");
-        Ok(())
+        Ok((data, bundle))
     }
 
     /// Reads the objects of a stored bundle. A damaged bundle is deleted, so that the next reconcile fetches it again.

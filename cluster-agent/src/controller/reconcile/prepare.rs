@@ -25,17 +25,17 @@ impl Heads {
 impl Reconciler {
     /// Waits until the pass can start. A rollback needs neither the hub nor a bundle.
     pub(super) async fn prepare(&self, cached: &RolloutAssignment) -> Result<(Heads, Option<Slot>), Error> {
-        let Some(manifests) = &cached.spec.manifests else { return Ok(Default::default()) };
+        if cached.spec.manifests.is_none() {
+            return Ok(Default::default());
+        }
         let (assignment, rollout) = (Assignment::from_object(cached), &cached.spec.rollout.name);
         let (intent, outcome) = (assignment.effective_intent(), assignment.reported_outcome());
         let mut bundle = None;
-        if assignment.is_intact && matches!(intent, Intent::Observe | Intent::Apply) {
-            if let Some(request) = BundleRequest::of(&cached.spec) {
-                bundle = Some(self.bundles.ensure(&request, &self.slots).await?);
-            } else if intent == Intent::Observe && outcome.is_none() && manifests.fields.is_none() {
-                // The rollout may have changed from an artifact to inline manifests.
-                self.bundles.delete(rollout).await?;
-            }
+        if assignment.is_intact
+            && intent != Intent::Rollback
+            && let Some(request) = BundleRequest::of(&cached.spec)
+        {
+            bundle = Some(self.bundles.ensure(&request, &self.slots).await?);
         }
         let state = self.applier.state_store.read_head(rollout).await?;
         let lane = match (intent, outcome) {

@@ -72,12 +72,19 @@ impl RestartTracker {
         let has_changed = assignment.reported_outcome() != Some(assessment.outcome);
         if has_changed || observed.pod_state == Some(PodState::Crashing) || tracked.next_list_at <= Instant::now() {
             tracked.list_pods(applier, assignment, footprint).await;
+            if assessment.outcome == ReportOutcome::Healthy {
+                tracked.crashes.deleted = None;
+            }
             self.0.lock().insert(rollout.clone(), tracked.clone());
         }
         let now = now().0.as_second();
         let crash = tracked.crashes.describe_recent(now);
         observed.recent_crash = crash.clone().map(Box::new);
         observed.pod_state = tracked.crashes.refine_state(observed.pod_state, now);
+        if let (None, Some(deleted)) = (&crash, &tracked.crashes.deleted) {
+            let cause = assessment.cause.as_ref().unwrap_or(&assessment.message);
+            assessment.cause = Some(format!("{cause}; deleted {deleted}"));
+        }
         if let Some(crash) = crash.filter(|_| observed.pod_state == Some(PodState::CrashLooping)) {
             observed.healthy = false;
             assessment.outcome = ReportOutcome::Progressing;

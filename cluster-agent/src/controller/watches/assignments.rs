@@ -78,6 +78,9 @@ pub async fn run(client: Client, mut writer: Writer, subscribers: Subscribers) {
                     tracing::warn!(error = with_causes(&error), "failed to list assignments; retrying");
                 }
             }
+            Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 404 => {
+                tracing::info!("waiting for the cluster to serve the RolloutAssignment CRD");
+            }
             Err(error) => tracing::warn!(error = with_causes(&error), "assignment watch failed; retrying"),
         }
     }

@@ -1,4 +1,4 @@
-//! The compressed form in which the hub stores the manifests of an artifact and sends them to agents.
+//! The compressed form in which the hub stores the manifests of an artifact, and sends any manifests to agents.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::sync::Arc;

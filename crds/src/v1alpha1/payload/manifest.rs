@@ -137,7 +137,8 @@ impl fmt::Display for Manifests {
     }
 }
 
-/// The manifests or fields that are assigned to one cluster.
+/// The manifests or fields that are assigned to one cluster. The agent fetches the objects from the hub, and stores them
+/// in its namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedManifests {
@@ -175,14 +176,6 @@ pub struct AssignedManifests {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub workloads: Vec<crate::MeasuredWorkload>,
-    /// The objects, with overrides applied. Empty for Rollback and Withdraw. At most 100.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 100))]
-    pub objects: Vec<Manifest>,
-    /// Whether the objects come from an artifact and are therefore not listed in objects. The agent fetches them from the
-    /// hub and stores them in its namespace. Defaults to false.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub bundled: bool,
     /// Individual fields to set on an existing object, instead of applying objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fields: Option<AssignedFields>,
@@ -206,12 +199,6 @@ impl AssignedManifests {
         Self { hash, fields: Some(fields), ..Self::default() }
     }
 
-    /// Returns references to the objects that the assignment contains.
-    pub fn references(&self) -> impl Iterator<Item = ObjectRef> {
-        let fields = self.fields.iter().map(|fields| fields.object.clone());
-        self.objects.iter().map(Manifest::object).chain(fields)
-    }
-
     /// Creates the assignment of `manifests` for a member with the given override indexes. The objects themselves are
     /// not included.
     pub fn of(manifests: &Manifests, overrides: &[Override], override_indexes: Vec<i32>) -> Self {
@@ -220,6 +207,6 @@ impl AssignedManifests {
         let text =
             if selected.is_empty() { String::new() } else { serde_json::to_string(&selected).unwrap_or_default() };
         let hash = short_sha256(&format!("{}\n{text}", manifests.hash));
-        Self { hash, overrides: override_indexes, bundled: manifests.artifact.is_some(), ..Self::default() }
+        Self { hash, overrides: override_indexes, ..Self::default() }
     }
 }

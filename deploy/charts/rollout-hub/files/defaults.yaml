@@ -100,10 +100,10 @@ remoteAgents:
   logLines: 0
   manifests:
     cluster:
+      rbacEscalation: false
       rules: []
     namespaced: []
     podSecurityLabels: false
-    rbacEscalation: false
   memberMemoryMiB: 256
   nodeSelector: {}
   priorityClassName: ''
@@ -119,6 +119,7 @@ serviceAccount:
   name: global-controller
 store:
   cluster: rollout
+  electionTimeoutMillis: 1000
   etcd:
     endpoints: []
     filesSecretName: ''

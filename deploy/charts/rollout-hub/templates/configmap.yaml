@@ -35,6 +35,7 @@ data:
     store:
       cluster: {{ .Values.store.cluster | quote }}
       statefulSet: {{ $name }}
+      electionTimeoutMillis: {{ .Values.store.electionTimeoutMillis }}
       replicas:
       {{- range $index := until (int .Values.replicaCount) }}
       - id: {{ $name }}-{{ $index }}

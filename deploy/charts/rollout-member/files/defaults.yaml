@@ -33,11 +33,11 @@ log:
   format: json
 manifests:
   cluster:
+    rbacEscalation: false
     rules: []
   createNamespaces: false
   namespaced: []
   podSecurityLabels: false
-  rbacEscalation: false
 maxUnavailable: 10%
 member:
   name: ''

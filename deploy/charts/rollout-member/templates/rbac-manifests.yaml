@@ -57,7 +57,7 @@ metadata:
   labels:
     {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
-{{- include "rollout-member.manifestRules" (list .rules $root.Values.manifests.rbacEscalation) }}
+{{- include "rollout-member.manifestRules" (list .rules .rbacEscalation) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -84,7 +84,7 @@ metadata:
   labels:
     {{- include "rollout-member.labels" $root | nindent 4 }}
 rules:
-{{- include "rollout-member.manifestRules" (list . $root.Values.manifests.rbacEscalation) }}
+{{- include "rollout-member.manifestRules" (list . $root.Values.manifests.cluster.rbacEscalation) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

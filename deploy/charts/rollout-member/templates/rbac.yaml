@@ -29,6 +29,10 @@
 - apiGroups: [batch]
   resources: [jobs, cronjobs]
   verbs: [list]
+# An object whose deletion would cascade to a volume claim is retained.
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  verbs: [list]
 # Events explain why pods cannot be created or started.
 - apiGroups: [""]
   resources: [events]
@@ -144,7 +148,7 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   resourceNames: [cluster-agent]
-  verbs: [get, update]
+  verbs: [get, patch, update]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [create]

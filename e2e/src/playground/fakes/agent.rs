@@ -152,10 +152,10 @@ impl FakeAgent {
             let Some(end) = buffer.iter().rposition(|byte| *byte == b'\n') else { continue };
             for line in str::from_utf8(&buffer[..end])?.lines().filter(|line| !line.is_empty()) {
                 match serde_json::from_str(line)? {
-                    AssignmentEvent::Assign(mut assignment) => {
-                        self.add_bundled_object(&mut assignment.spec).await?;
+                    AssignmentEvent::Assign(assignment) => {
+                        let first = self.fetch_first_object(&assignment.spec).await?;
                         let behavior = Behavior::of(&self.behaviors.borrow(), &self.member);
-                        self.cluster.lock().accept(assignment.spec, behavior);
+                        self.cluster.lock().accept(assignment.spec, first.as_ref(), behavior);
                         self.changed.notify_one();
                     }
                     AssignmentEvent::Synced if connection.is_none() => {
@@ -181,16 +181,15 @@ impl FakeAgent {
         Ok(())
     }
 
-    /// Adds the first object of an assignment's bundle, which gives the version. Each bundle is fetched once.
-    async fn add_bundled_object(&self, spec: &mut RolloutAssignmentSpec) -> Result<()> {
-        let (Some(request), Some(manifests)) = (BundleRequest::of(spec), &mut spec.manifests) else { return Ok(()) };
+    /// Returns the first object of an assignment's bundle, which gives the version. Each bundle is fetched once.
+    async fn fetch_first_object(&self, spec: &RolloutAssignmentSpec) -> Result<Option<Manifest>> {
+        let Some(request) = BundleRequest::of(spec) else { return Ok(None) };
         if self.bundles.lock().get(&request.rollout).is_none_or(|(fetched, _)| *fetched != request) {
             let bundle = ManifestBundle::from_bytes(&self.post("/v1/bundles", &request).await?.bytes().await?)?;
             let first = bundle.manifests().next().transpose()?;
             self.bundles.lock().insert(request.rollout.clone(), (request.clone(), first));
         }
-        manifests.objects.extend(self.bundles.lock()[&request.rollout].1.clone());
-        Ok(())
+        Ok(self.bundles.lock()[&request.rollout].1.clone())
     }
 
     /// Registers after each new connection.

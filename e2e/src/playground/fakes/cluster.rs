@@ -43,9 +43,9 @@ impl Content {
         }
     }
 
-    fn assigned(spec: &RolloutAssignmentSpec) -> Self {
+    fn assigned(spec: &RolloutAssignmentSpec, first: Option<&crds::Manifest>) -> Self {
         let tag = spec.images().values().next().and_then(|image| image.rsplit(':').next());
-        let label = || spec.manifests.as_ref()?.objects.first()?.0["metadata"]["labels"][VERSION_LABEL].as_str();
+        let label = || first?.0["metadata"]["labels"][VERSION_LABEL].as_str();
         Self {
             version: tag.or_else(label).unwrap_or_default().to_owned(),
             images: spec.images().clone(),
@@ -56,7 +56,7 @@ impl Content {
 
 /// The state of one rollout on a fake.
 struct Workload {
-    /// The latest assignment, without its objects.
+    /// The latest assignment.
     spec: RolloutAssignmentSpec,
     uid: String,
     content: Content,
@@ -88,11 +88,11 @@ impl Workload {
     }
 
     /// Returns the content that an assignment asks for, unless the workload already has it.
-    fn pending_change(&self, spec: &RolloutAssignmentSpec) -> Option<Content> {
+    fn pending_change(&self, spec: &RolloutAssignmentSpec, first: Option<&crds::Manifest>) -> Option<Content> {
         if !matches!(spec.intent, Intent::Apply | Intent::Rollback) {
             return None;
         }
-        let mut content = Content::assigned(spec);
+        let mut content = Content::assigned(spec, first);
         if let Some((_, version)) = self.snapshots.iter().find(|(id, _)| Some(id) == content.snapshot.as_ref()) {
             content.version.clone_from(version);
         }
@@ -179,7 +179,7 @@ impl FakeCluster {
     }
 
     /// Carries out an assignment, unless it is a duplicate or stale.
-    pub fn accept(&mut self, mut spec: RolloutAssignmentSpec, behavior: Behavior) {
+    pub fn accept(&mut self, spec: RolloutAssignmentSpec, first: Option<&crds::Manifest>, behavior: Behavior) {
         let name = spec.rollout.name.clone();
         if let Some(known) = self.workloads.get(&name).filter(|known| known.spec.fence >= spec.fence) {
             self.ledger.anomalies.lock().stale_assignments += usize::from(known.spec.fence > spec.fence);
@@ -190,10 +190,7 @@ impl FakeCluster {
             self.ledger.record_version(&name, None, INITIAL_VERSION);
             Box::new(Workload::new(&spec))
         });
-        let change = workload.pending_change(&spec);
-        if let Some(manifests) = &mut spec.manifests {
-            manifests.objects = Vec::new();
-        }
+        let change = workload.pending_change(&spec, first);
         if spec.intent == Intent::Apply {
             let is_repeated = workload.is_repeated_update(&spec, change.is_some());
             self.ledger.anomalies.lock().updated_twice += usize::from(is_repeated);

@@ -249,6 +249,17 @@ async fn handle_request(
     match (parts.method, existing) {
         (Method::GET, Some(object)) => Json(object).into_response(),
         (Method::GET | Method::PUT | Method::DELETE, None) => error_response(StatusCode::NOT_FOUND, "NotFound"),
+        (Method::PATCH, Some(mut lease)) if collection.ends_with("/leases") => {
+            for operation in serde_json::from_slice::<Vec<Value>>(&read_body(body).await).unwrap() {
+                match lease.pointer_mut(operation["path"].as_str().unwrap()) {
+                    Some(value) if operation["op"] != "test" || *value == operation["value"] => {
+                        value.clone_from(&operation["value"]);
+                    }
+                    _ => return error_response(StatusCode::UNPROCESSABLE_ENTITY, "Invalid"),
+                }
+            }
+            handle_write(&cluster, (&collection, name), lease, (&Method::PUT, None, &query))
+        }
         (Method::DELETE, Some(object)) => {
             let mut objects = cluster.lock();
             objects.revision += 1;

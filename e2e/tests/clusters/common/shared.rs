@@ -37,7 +37,9 @@ pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
         {"apiGroups": [""], "resources": ["namespaces", "configmaps", "serviceaccounts", "services", "pods"]},
         {"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles", "rolebindings"]},
         {"apiGroups": ["batch"], "resources": ["jobs"]},
-        {"apiGroups": ["apps"], "resources": ["deployments"]},
+        {"apiGroups": ["apps"], "resources": ["deployments", "statefulsets"]},
+        {"apiGroups": ["apiextensions.k8s.io"], "resources": ["customresourcedefinitions"]},
+        {"apiGroups": ["data.example.com"], "resources": ["databases"]},
     ]);
     Options { cluster_manifests, analysis_jobs: job_rules(), ..Options::new(dir, 1, 1).named(&[EAST]) }
 });

@@ -101,7 +101,7 @@ async fn everything_else_is_rejected(playground: &Playground) {
     let label = r#"workload: {apiVersion: v1, kind: Namespace, name: shop,
                    set: [{path: 'metadata.labels["pod-security.kubernetes.io/enforce"]', value: privileged}]}"#;
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"namespace": "shop", "name": "a"}});
-    let escalation = "remoteAgents.manifests.rbacEscalation";
+    let escalation = ".rbacEscalation in the hub";
     let cases = [
         ("bind-admin", manifests(&[binding("ClusterRole", "cluster-admin")]), escalation),
         ("bind-future", manifests(&[binding("Role", "future")]), escalation),

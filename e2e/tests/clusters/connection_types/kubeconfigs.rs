@@ -96,7 +96,7 @@ async fn files_with_one_context_name_are_two_members(playground: &Playground) {
     );
     std::fs::write(dir.join("store-10.yaml"), wrong_ca).unwrap();
     let message = wait_for_condition(playground, "store-10", "Blocked", "True").await;
-    assert_contains_all(&message, &["not signed by the kubeconfig's certificate authority"]);
+    assert_contains_all(&message, &["not signed by the configured certificate authority"]);
 
     std::fs::write(dir.join("store-10.yaml"), &second).unwrap();
     wait_for_condition(playground, "store-10", "Reachable", "True").await;

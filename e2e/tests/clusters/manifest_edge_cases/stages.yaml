@@ -124,6 +124,7 @@ spec:
                 properties:
                   size: {type: integer, x-kubernetes-validations: [{rule: "self >= oldSelf"}]}
                   mode: {type: string, enum: [fast, slow]}
+                  color: {type: string, enum: [blue]}
   - apiVersion: plant.example.com/v1
     kind: Valve
     metadata: {namespace: stages, name: main}

@@ -113,17 +113,9 @@ fn format_failure(problem: &MemberProblem, failure_text: &str) -> String {
         cause => format!(
             "cluster {} {failure_text} ({})",
             problem.name,
-            crds::shorten_message(&strip_log_hint(cause), MAX_CAUSE_CHARS)
+            crds::shorten_message(&crds::strip_log_hints(cause), MAX_CAUSE_CHARS)
         ),
     }
-}
-
-/// Removes the `kubectl logs` hint from a cause, because the pod no longer exists after the rollback. A log excerpt
-/// from the agent is kept.
-fn strip_log_hint(cause: &str) -> String {
-    let Some((before, command)) = cause.split_once(crds::LOG_HINT) else { return cause.to_owned() };
-    let after = command.split_once("; ").map(|(_, after)| format!("; {after}"));
-    format!("{before}{}", after.unwrap_or_default())
 }
 
 /// Returns the cause if the run must fail because of member failures.

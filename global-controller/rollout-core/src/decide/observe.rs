@@ -124,7 +124,8 @@ pub(super) fn process_rollback_reports(draft: &mut Draft<'_>) {
     let pending = draft.dirty_records().filter(|(_, record)| record.phase.has_pending_rollback());
     let completed = pending.filter_map(|(name, record)| {
         let (assignment, report) = rollback_report(name, inputs)?;
-        proves_rollback(record, assignment, report).then(|| (name.clone(), &assignment.revision))
+        proves_rollback(record, assignment, report, draft.state.header.accepted_revision.as_ref())
+            .then(|| (name.clone(), &assignment.revision))
     });
     for (name, reverted_revision) in completed.collect::<Vec<_>>() {
         if draft.reserve_or_postpone(&name)

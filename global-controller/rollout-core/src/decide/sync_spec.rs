@@ -349,6 +349,11 @@ fn needs_accepted_revision(draft: &Draft<'_>, accepted: &Run, name: &str) -> boo
             reported.is_some_and(|(_, report)| report.outcome == ReportOutcome::Observed)
         }
         MemberPhase::Applying { .. } => record.run < latest.number,
+        // An observation repairs no drift, and a member that was only observed gets no rollback.
+        MemberPhase::Observing if had_revision => {
+            let observed = draft.inputs.report(name).and_then(|(_, report)| report.workload.as_ref());
+            observed.is_some_and(|observed| observed.has_deleted_objects)
+        }
         _ if had_revision => false,
         // A record that is older than the accepted run means that neither that run nor a later one reached the member.
         MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => record.run < accepted.number,

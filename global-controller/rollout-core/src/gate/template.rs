@@ -1,5 +1,6 @@
 //! PromQL query templates with placeholders.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
@@ -286,10 +287,14 @@ impl Template {
     }
 
     /// Returns the template without constant fallbacks, so that its result is empty if its selectors match nothing.
-    pub(crate) fn without_fallbacks(&self) -> Self {
+    pub(crate) fn without_fallbacks(&self) -> Cow<'_, Self> {
+        // Each decision renders the preflight of every waiting member.
+        if !self.text.contains("vector") && !self.text.contains("default") {
+            return Cow::Borrowed(self);
+        }
         let strip =
             |part: &Part| if let Part::Text(text) = part { Part::Text(remove_fallbacks(text)) } else { part.clone() };
-        Self { text: remove_fallbacks(&self.text), parts: self.parts.iter().map(strip).collect() }
+        Cow::Owned(Self { text: remove_fallbacks(&self.text), parts: self.parts.iter().map(strip).collect() })
     }
 
     /// Removes fallbacks from the end until the result depends on a series, so that a mistyped selector has no data

@@ -14,7 +14,6 @@ const MAX_IMAGE_BYTES: usize = 512;
 const MAX_ADDED_BYTES: usize = 8 * 1024;
 
 /// The content of an assignment.
-#[expect(clippy::large_enum_variant, reason = "the value is moved into an assignment at once")]
 pub(crate) enum MemberContent {
     Workload(AssignedWorkload),
     /// Manifests or fields, without the health checks.

@@ -156,7 +156,13 @@ impl Inputs {
 
     /// Returns the error that blocks the agent that acts for a member, if any.
     pub(crate) fn problem(&self, member: &str) -> Option<&str> {
-        self.acting_member(member)?.problem.as_deref()
+        self.acting_member(member)?.problem.as_deref().or_else(|| {
+            // An observation has no progress to report, except that it is being retried.
+            let (assignment, report) = self.report(member)?;
+            let is_retried =
+                assignment.intent == crds::Intent::Observe && report.outcome == crds::ReportOutcome::Progressing;
+            is_retried.then_some(report.message.as_str())
+        })
     }
 
     /// Returns whether there is an agent that can receive the member's assignments.

@@ -41,13 +41,8 @@ pub enum Error {
     },
 }
 
-/// Renders the manifests for a member. `for_member` lists the indexes of the overrides that select it. If several
-/// overrides patch the same object, the last one wins. Excluded hooks are omitted.
-pub fn render(manifests: &[Manifest], overrides: &[Override], for_member: &[i32]) -> Result<Vec<Manifest>, Error> {
-    manifests.iter().filter_map(|manifest| render_object(manifest.clone(), overrides, for_member).transpose()).collect()
-}
-
-/// Renders one object like [`render`]. Returns `None` for an excluded hook.
+/// Renders an object for a member. `for_member` lists the indexes of the overrides that select it. If several
+/// overrides patch the object, the last one wins. Returns `None` for an excluded hook.
 pub fn render_object(
     manifest: Manifest,
     overrides: &[Override],
@@ -129,6 +124,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn render(manifests: &[Manifest], overrides: &[Override], for_member: &[i32]) -> Result<Vec<Manifest>, Error> {
+        manifests
+            .iter()
+            .filter_map(|manifest| render_object(manifest.clone(), overrides, for_member).transpose())
+            .collect()
+    }
 
     fn manifests() -> Vec<Manifest> {
         let deployment = |name: &str| {

@@ -154,19 +154,28 @@ pub(crate) fn proves_rollback(
     record: &MemberRecord,
     assignment: &RolloutAssignmentSpec,
     report: &RolloutAssignmentStatus,
+    accepted: Option<&crds::Revision>,
 ) -> bool {
     let Some(previous) = &record.previous else { return false };
     let as_healthy = match report.outcome {
         ReportOutcome::Healthy => true,
-        ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion => !previous.healthy,
+        // An error is also reported as `Progressing`.
+        ReportOutcome::Progressing | ReportOutcome::ManualPodDeletion => {
+            !previous.healthy && report.applied_hash.is_some()
+        }
         // The workload that a deleted rollout had updated no longer exists.
         ReportOutcome::WorkloadMissing => return record.inherited.is_some() && report.workload.is_none(),
         _ => false,
     };
+    // A member that never had the accepted revision gets it next, also for its retained objects.
+    let had_revisions = [record.healthy_revision.as_ref(), record.previous_healthy_revision.as_ref()];
+    let catches_up = accepted.is_some() && !had_revisions.contains(&accepted);
     // Once a member was healthy after an update, every outdated pod runs a rejected revision. An unhealthy previous
     // state may never replace those pods.
-    let runs_rejected_pods =
-        record.replaced_previous && report.workload.as_ref().is_some_and(|workload| workload.outdated_pods);
+    let runs_rejected_pods = report.workload.as_ref().is_some_and(|workload| {
+        (record.replaced_previous && workload.outdated_pods)
+            || workload.retained.as_ref().is_some_and(|retained| retained.runs_rejected_revision && !catches_up)
+    });
     as_healthy && !runs_rejected_pods && confirms_applied(assignment, report)
 }
 

@@ -93,6 +93,7 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
     for name in view.partial_members() {
         list.add(name, "Partial", &partial_message(view, name));
     }
+    add_members_with_retained_objects(view, &mut list);
     for cluster in &mut list.clusters {
         if let Some(problem) = inputs.problem(&cluster.name) {
             let message = format!("{}. Blocked: {problem}", cluster.message.trim_end_matches('.'));
@@ -254,6 +255,24 @@ fn add_unobserved_members(view: &StatusView<'_>, list: &mut ClusterList) {
     names.retain(|name| !catches_up(name));
     names.extend(unobserved_names(CampaignKind::CatchUp));
     list.add_all(&names, "Observing", "Waiting for the agent to report the current state");
+}
+
+fn add_members_with_retained_objects(view: &StatusView<'_>, list: &mut ClusterList) {
+    let Some(run) = view.state().run().filter(|run| run.payload.manifests().is_some()) else { return };
+    // During a run, the status changes too often to read all reports.
+    let count = if run.is_finished() { usize::MAX } else { MAX_CLUSTERS_IN_STATUS };
+    for name in view.state().planned_members().iter().take(count) {
+        let workload = view.inputs().report(name).and_then(|(_, report)| report.workload.as_ref());
+        if let Some(retained) = workload.and_then(|workload| workload.retained.as_ref()) {
+            match list.clusters.iter_mut().find(|cluster| cluster.name == *name && cluster.state == "RolledBack") {
+                Some(cluster) => {
+                    let message = format!("{}; {}", cluster.message.trim_end_matches('.'), retained.message);
+                    cluster.message = format::truncate_middle(&message, MAX_CLUSTER_MESSAGE_CHARS);
+                }
+                None => list.add(name, "Retained", &retained.message),
+            }
+        }
+    }
 }
 
 /// Returns the message for a skipped member. The workload may have been created since, too late for this run.

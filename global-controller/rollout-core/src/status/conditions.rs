@@ -203,8 +203,14 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
             condition("Degraded", Some(true), "MembersDrifted", &text)
         }
         _ if !unhealthy.is_empty() => {
+            let is_first = view.state().header.last_success.iter().all(|success| success.previous_revision.is_none());
+            let effect = if is_first && run.payload.manifests().is_some() {
+                "delete what this first revision created on all clusters"
+            } else {
+                "return to the previous revision"
+            };
             let text = format!(
-                "Workload unhealthy after run {number} succeeded: {}. To return to the previous revision, run: kubectl clusterrollout rollback {} --reason REASON",
+                "Workload unhealthy after run {number} succeeded: {}. To {effect}, run: kubectl clusterrollout rollback {} --reason REASON",
                 format::list_bounded(&unhealthy, format::MAX_PROBLEMS),
                 view.name()
             );

@@ -137,7 +137,10 @@ pub enum WaitingOn {
         remaining_millis: Option<i64>,
     },
     /// The watch on the hub API server is stale.
-    HubUnreachable,
+    HubUnreachable {
+        /// Whether the leader was elected too recently to blame the API server.
+        is_new_leader: bool,
+    },
     /// Members exceeded their progress deadline or another field manager keeps changing their workload, and automatic
     /// rollback is off. The run is on hold until they are healthy, the payload changes, or a user aborts or retries.
     ProgressDeadlineExceeded {
@@ -438,7 +441,7 @@ impl WaitingOn {
             Self::MemberRollback { .. } => "MemberRollback",
             Self::MemberFailed { .. } => "MemberFailed",
             Self::Paused { .. } => "Paused",
-            Self::HubUnreachable => "HubUnreachable",
+            Self::HubUnreachable { .. } => "HubUnreachable",
             Self::ProgressDeadlineExceeded { .. } => "ProgressDeadlineExceeded",
             Self::WorkloadMissing { .. } | Self::WorkloadMissingEverywhere { .. } => "WorkloadMissing",
             Self::Rejected { .. } => "Rejected",
@@ -523,7 +526,7 @@ impl WaitingOn {
             | Self::RollbackIncomplete { .. }
             | Self::NoKnownGoodState { .. }
             | Self::MemberFailed { .. }
-            | Self::HubUnreachable
+            | Self::HubUnreachable { .. }
             | Self::ProgressDeadlineExceeded { .. }
             | Self::WorkloadMissing { .. }
             | Self::WorkloadMissingEverywhere { .. }

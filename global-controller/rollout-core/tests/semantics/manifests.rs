@@ -49,7 +49,6 @@ fn rule_02_manifests_are_assigned_by_hash_and_reports_must_match_it() {
     let observe = &sim.assignments["m01"].spec;
     assert_eq!((observe.intent, observe.workload.is_none()), (Intent::Observe, true));
     let hash = observe.content_hash().unwrap();
-    assert!(observe.manifests.as_ref().unwrap().objects.is_empty(), "the store holds each payload only once");
     sim.send_report("m01", ReportOutcome::Observed);
     sim.decide();
     let apply = &sim.assignments["m01"].spec;
@@ -152,13 +151,13 @@ fn rule_49_run_waits_for_an_outdated_agent_without_assigning_it() {
     assert_eq!(sim.reason(), "AgentTooOld");
     assert!(
         sim.message()
-            .ends_with("cluster m02: the revision requires API level 2. Upgrade the agent to continue the run."),
+            .ends_with("cluster m02: the revision requires API level 5. Upgrade the agent to continue the run."),
         "{}",
         sim.message()
     );
     assert!(sim.state_of("m02").starts_with("AgentTooOld"), "{}", sim.state_of("m02"));
     assert!(!sim.assignments.contains_key("m02") && sim.agents["m03"].objects.is_empty());
-    sim.members.get_mut("m02").unwrap().api_level = 2;
+    sim.members.get_mut("m02").unwrap().api_level = 5;
     sim.run_to_completion();
     assert_eq!(sim.phase(), Phase::Succeeded);
 }
@@ -602,7 +601,10 @@ fn rule_03_only_install_and_upgrade_hooks_are_delivered() {
         let mut sim = fleet(2, &objects);
         sim.run_to_completion();
         let manifests: Vec<crds::Manifest> = crds::yaml::from_str(&list(&objects)).unwrap();
-        let sent = rollout_core::manifests::render(&manifests, &[], &[]).unwrap();
+        let sent = manifests
+            .iter()
+            .filter_map(|one| rollout_core::manifests::render_object(one.clone(), &[], &[]).unwrap())
+            .collect::<Vec<_>>();
         let plan = preview(&sim.state, sim.rollout().unwrap(), &sim.inputs());
         let expected = 1 + usize::from(is_delivered);
         assert_eq!((sent.len(), plan.delivers[0].objects.len()), (expected, expected), "{annotations}");

@@ -86,13 +86,6 @@ fn history_keeps_the_end_of_a_long_cause() {
 }
 
 #[test]
-fn immutable_field_message_explains_how_to_recreate_the_object() {
-    let sim = reporting(ReportOutcome::Rejected, IMMUTABLE);
-    let remedy = "Change the spec, or delete the object on the cluster so that it is recreated (this also deletes its pods or data).";
-    assert_eq!(sim.message(), format!("Change rejected on cluster m1: {IMMUTABLE}. {remedy}"));
-}
-
-#[test]
 fn rule_44_abort_records_the_user_reason_and_the_current_problem() {
     let mut sim = reporting(ReportOutcome::Rejected, IMMUTABLE);
     sim.submit_action_with(ActionKind::Abort, |spec| spec.reason = "a selector can't change".to_owned());

@@ -29,6 +29,7 @@ use super::raw_object::{ObjectSize, RawObject};
 use super::{ContactTimes, HubCache, HubRollout, SharedHub, validation};
 use crate::cache::bus::Notification;
 use crate::cache::incidents::{IncidentCause, Incidents};
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::common::backoff::Backoff;
 use crate::common::fair_pool::run_blocking;
 use crate::common::{clock, fault};
@@ -37,8 +38,6 @@ use crate::common::{clock, fault};
 const WATCH_SECONDS: u32 = 15;
 /// Maximum idle time on a watch. It exceeds the watch timeout, so reaching it means that the connection is dead.
 const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for the response headers of a list page or a watch.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of objects per list page.
 const PAGE_SIZE: u32 = 500;
 /// Number of rollouts per page after a failed list. The API server cannot serve 500 of the largest rollouts in time.
@@ -111,6 +110,11 @@ impl HubWatcher<'_> {
                     };
                     format!("hub watch failed: {error:#}")
                 }
+                Err(error) if !self.hub.read().is_complete() && is_not_found(&error) => {
+                    tracing::info!("waiting for the hub to serve the CRDs");
+                    tokio::time::sleep(backoff.next_delay()).await;
+                    continue;
+                }
                 Err(error) => {
                     page_size = RETRY_PAGE_SIZE;
                     format!("hub list failed: {error:#}")
@@ -164,7 +168,7 @@ impl HubWatcher<'_> {
         let mut parameters = ListParams::default().limit(page_size);
         loop {
             let body = self.client.request_stream(request.list(&parameters)?);
-            let body = timeout(REQUEST_TIMEOUT, body).await.context("list request timed out")??;
+            let body = timeout(HUB_REQUEST_TIMEOUT, body).await.context("list request timed out")??;
             let mut page = ListReader::new(Box::pin(body));
             while let Some(json) = page.next_item().await? {
                 let (item, object) = self.read_object::<K>(json, Source::List).await?;
@@ -226,7 +230,7 @@ impl HubWatcher<'_> {
         let parameters = WatchParams::default().timeout(WATCH_SECONDS);
         let request = Request::new(K::Kind::url_path(&(), None)).watch(&parameters, from)?;
         let stream = self.client.request_events::<Box<RawValue>>(request);
-        let stream = timeout(REQUEST_TIMEOUT, stream).await.context("timed out opening the watch")??;
+        let stream = timeout(HUB_REQUEST_TIMEOUT, stream).await.context("timed out opening the watch")??;
         let mut stream = std::pin::pin!(stream);
         self.record_contact::<K>();
         let mut version = from.to_owned();
@@ -291,6 +295,10 @@ impl HubWatcher<'_> {
             if was_stale && cache.is_fresh(now) { vec![Notification::Everything] } else { Vec::new() }
         });
     }
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 404)
 }
 
 /// Runs work that is linear in an object's `bytes`. Work on a large object runs on another thread, so that the watches

@@ -10,8 +10,8 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
-/// Timeout of a read.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::common::HUB_REQUEST_TIMEOUT;
+
 /// Timeout of a write, which is the API server's own default. The server compiles every CEL rule, which takes seconds
 /// under load. It discards that work if the client gives up, so with a short timeout no attempt might ever succeed.
 const APPLY_TIMEOUT: Duration = Duration::from_mins(1);
@@ -47,7 +47,7 @@ async fn apply_crd_if_newer(
     crd: &CustomResourceDefinition,
 ) -> Result<bool> {
     let error_context = || format!("failed to sync CRD '{name}'");
-    match timeout(READ_TIMEOUT, api.get_opt(name)).await.with_context(error_context)? {
+    match timeout(HUB_REQUEST_TIMEOUT, api.get_opt(name)).await.with_context(error_context)? {
         Ok(Some(installed)) if !crds::should_replace_crd(crd, &installed) => return Ok(false),
         Ok(_) => {}
         Err(error) => return handle_rejection(name, error),

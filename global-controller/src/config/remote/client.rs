@@ -47,6 +47,11 @@ impl ServerClient {
         }
     }
 
+    /// Checks that the credentials can be loaded, and that both sides accept each other's certificates.
+    pub(crate) async fn check_connection(&self) -> Result<(), RequestError> {
+        Ok(self.connection.check_tls(&self.authorize().await?.client).await?)
+    }
+
     /// Returns the client and the current headers, for a caller that cannot use [`Self::send`].
     pub(crate) async fn authorize(&self) -> Result<RequestSetup, RequestError> {
         let client = self.connection.client().await?;

@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Identity};
+use reqwest::Client;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -21,7 +20,7 @@ pub(crate) enum Error {
     #[error("failed to read '{path}'")]
     Read { path: PathBuf, source: std::io::Error },
     #[error("failed to load the certificates")]
-    Certificates(#[source] reqwest::Error),
+    Certificates(#[from] client_tls::Error),
     #[error("failed to build the client")]
     Client(#[source] reqwest::Error),
 }
@@ -43,7 +42,7 @@ struct BuiltClient {
 #[derive(PartialEq, Eq)]
 struct TlsFiles {
     ca: Option<Vec<u8>>,
-    client_certificate: Option<Vec<u8>>,
+    client_certificate: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Connection {
@@ -74,18 +73,22 @@ impl Connection {
         Ok(built.insert(current_client).client.clone())
     }
 
+    /// Completes a TLS handshake, if the server uses TLS. The request has neither credentials nor an effect.
+    pub(crate) async fn check_tls(&self, client: &Client) -> reqwest::Result<()> {
+        if self.is_https() {
+            client.request(reqwest::Method::OPTIONS, &self.address).send().await?;
+        }
+        Ok(())
+    }
+
+    fn is_https(&self) -> bool {
+        self.address.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"))
+    }
+
     fn build(&self, files: &TlsFiles) -> Result<Client, Error> {
-        let mut builder = reqwest::Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIMEOUT);
-        // Without TLS, do not require the system CA bundle to exist.
-        let https = self.address.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));
-        let ca = files.ca.as_deref().or((!https).then_some(&[]));
-        if let Some(pem) = ca {
-            builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem).map_err(Error::Certificates)?);
-        }
-        if let Some(pem) = &files.client_certificate {
-            builder = builder.identity(Identity::from_pem(pem).map_err(Error::Certificates)?);
-        }
-        builder.build().map_err(Error::Client)
+        let builder =
+            client_tls::server_client(self.is_https(), files.ca.as_deref(), files.client_certificate.as_ref())?;
+        builder.connect_timeout(CONNECT_TIMEOUT).build().map_err(Error::Client)
     }
 }
 
@@ -104,7 +107,7 @@ impl TlsFiles {
             None => None,
         };
         let client_certificate = match &tls.client_certificate {
-            Some((certificate, key)) => Some([read_file(certificate).await?, read_file(key).await?].join(&b'\n')),
+            Some((certificate, key)) => Some((read_file(certificate).await?, read_file(key).await?)),
             None => None,
         };
         Ok(Self { ca, client_certificate })

@@ -11,6 +11,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::config::{Credentials, HeaderSource, Headers, SecretSource, Username};
 
 /// The label that a credentials Secret must have, with the value for its [`CredentialPurpose`]. Without this check, a
@@ -19,8 +20,6 @@ pub const SECRET_LABEL: &str = "rollout.example.com/credentials";
 /// Cache lifetime. A measurement round may query once per member, which should not reload the credentials each time. A
 /// token stays valid for longer than this after it is rotated.
 pub(crate) const CACHE_TTL: Duration = Duration::from_secs(30);
-/// Timeout for reading a Secret.
-const SECRET_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a credentials file. A token or password is a single line.
 const MAX_BYTES: u64 = 64 * 1024;
 
@@ -107,7 +106,7 @@ impl Secrets {
         let (client, namespace) =
             self.client_and_namespace.as_ref().ok_or_else(|| Error::NoHub { name: owned_name() })?;
         let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
-        let read = tokio::time::timeout(SECRET_TIMEOUT, secrets.get(name)).await;
+        let read = tokio::time::timeout(HUB_REQUEST_TIMEOUT, secrets.get(name)).await;
         let read = read.map_err(|_| Error::SecretTimeout { name: owned_name() })?;
         let secret = read.map_err(|source| Error::Secret { name: owned_name(), source: Box::new(source) })?;
         let label = secret.metadata.labels.as_ref().and_then(|labels| labels.get(SECRET_LABEL));

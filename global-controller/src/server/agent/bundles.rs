@@ -1,4 +1,4 @@
-//! Serves the manifests of an artifact payload to the members that are assigned it (ADR 66).
+//! Serves the manifests of a payload to the members that are assigned it (ADR 66).
 
 use std::sync::Arc;
 
@@ -40,5 +40,5 @@ pub(super) async fn fetch_bundle(
     let bundle = payloads.render_bundle(&assignment.rollout.uid, revision, overrides).await?;
     bundle
         .map(|bundle| Bytes::from_owner(SharedBundle(bundle)))
-        .ok_or_else(|| ApiError::Unavailable("the hub has not stored the artifact yet, or has lost it".to_owned()))
+        .ok_or_else(|| ApiError::Unavailable("the hub has not stored the manifests yet, or has lost them".to_owned()))
 }

@@ -36,6 +36,8 @@ const MAX_MESSAGE_CHARS: usize = 1024;
 const MAX_CAUSE_CHARS: usize = 512;
 /// Maximum number of completed jobs, and the maximum length of each job's hash in bytes.
 const MAX_JOBS: (usize, usize) = (crds::ManifestBundle::MAX_OBJECTS, 32);
+/// Maximum size of the 64 target namespaces, with separators.
+const MAX_NAMESPACES_BYTES: usize = 64 * 64;
 /// Maximum length of a UID or hash.
 pub(crate) const MAX_HASH_BYTES: usize = 64;
 /// Maximum number of containers in a workload.
@@ -182,7 +184,11 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
         && status.workload.as_ref().is_none_or(|workload| {
             let snapshot_fits = workload.snapshot.as_ref().is_none_or(|name| name.len() <= MAX_HASH_BYTES);
             let images_fit = images_within_limits(&workload.images) && images_within_limits(&workload.rewritten);
-            snapshot_fits && workload.uid.len() <= MAX_HASH_BYTES && images_fit
+            let crash = workload.recent_crash.iter().map(|crash| &crash.message);
+            let mut messages = crash.chain(workload.retained.iter().map(|retained| &retained.message));
+            let texts_fit = messages.all(|message| message.chars().count() <= MAX_MESSAGE_CHARS)
+                && workload.target_namespaces.iter().map(|name| name.len() + 1).sum::<usize>() <= MAX_NAMESPACES_BYTES;
+            texts_fit && snapshot_fits && workload.uid.len() <= MAX_HASH_BYTES && images_fit
         })
 }
 

@@ -52,11 +52,7 @@ pub(crate) async fn store_upload(ingest: &IngestState, upload: Upload) -> Result
     let Some(epoch) = mirror.read().recovery.map(|recovery| recovery.epoch) else { return Ok(()) };
     let Some(still_incomplete) = upload_incomplete_condition(store, &member, epoch).await? else { return Ok(()) };
     for assignment in validated {
-        let RolloutAssignment { mut spec, status, .. } = assignment;
-        if let Some(manifests) = &mut spec.manifests {
-            // Objects are stored only once, in their payload.
-            manifests.objects.clear();
-        }
+        let RolloutAssignment { spec, status, .. } = assignment;
         let (owner, name) = (spec.member.clone(), spec.rollout.name.clone());
         let assignment = RolloutAssignment { status, ..crds::RolloutAssignment::new(&name, spec) };
         check_run_number(hub, &assignment)?;

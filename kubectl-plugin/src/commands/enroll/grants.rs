@@ -44,8 +44,9 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
         }
     }
     let base = objects.iter().find(|object| object["kind"] == "ClusterRoleBinding").cloned().unwrap_or_default();
-    let namespaced = rules.namespaced.iter().map(|entry| (Some(&entry.namespace), &entry.rules));
-    for (namespace, listed) in namespaced.chain([(None, &rules.cluster.rules)]).filter(|(_, listed)| !listed.is_empty())
+    let namespaced = rules.namespaced.iter().map(|entry| (Some(&entry.namespace), &entry.rules, entry.rbac_escalation));
+    let cluster = (None, &rules.cluster.rules, rules.cluster.rbac_escalation);
+    for (namespace, listed, rbac_escalation) in namespaced.chain([cluster]).filter(|(_, listed, _)| !listed.is_empty())
     {
         let mut metadata = base["metadata"].clone();
         metadata["name"] = json!(ROLE_NAME);
@@ -56,7 +57,7 @@ pub(super) fn add_grants(objects: &mut Vec<Value>, rules: &ManifestRules) {
             }
         }
         let (version, kind) = (&base["apiVersion"], if namespace.is_some() { "Role" } else { "ClusterRole" });
-        let role_rules = role_rules(listed, rules.rbac_escalation);
+        let role_rules = role_rules(listed, rbac_escalation);
         objects.push(json!({"apiVersion": version, "kind": kind, "metadata": metadata, "rules": role_rules}));
         objects.push(json!({"apiVersion": version, "kind": format!("{kind}Binding"), "metadata": metadata,
             "roleRef": {"apiGroup": rbac::GROUP, "kind": kind, "name": ROLE_NAME}, "subjects": base["subjects"]}));

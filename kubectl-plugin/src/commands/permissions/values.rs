@@ -88,12 +88,24 @@ impl Requirements {
         }
         rules.create_namespaces |= !agentless && rules.namespaced.len() > listed_namespaces;
         rules.pod_security_labels |= self.objects.pod_security_labels;
-        rules.rbac_escalation |= self.patches_rbac || self.objects.exceeds(&rules);
+        let patched = resources
+            .iter()
+            .map(|(object, _)| *object)
+            .filter(|object| self.patches_rbac && object.group() == rbac::GROUP);
+        for object in self.objects.escalating(&rules).into_iter().chain(patched) {
+            rules.add_escalation(object);
+        }
         *manifests = json!(rules);
         // Names from the payload end up in RBAC rules and CEL expressions.
         parse(manifests)?;
 
         let mut warnings: Vec<String> = describe_privileges(&rules).into_iter().collect();
+        for entry in rules.namespaced.iter().filter(|entry| entry.rbac_escalation) {
+            warnings.push(format!(
+                "rbacEscalation gives full control of namespace {}, including its Secrets",
+                entry.namespace
+            ));
+        }
         let path = if agentless { "remoteAgents.workloadNamespaces" } else { "workloads.namespaces" };
         warnings.extend(self.extend_image_namespaces(values, path)?);
         let path = if agentless { "remoteAgents.analysis.jobs" } else { "analysis.jobs" };
@@ -154,27 +166,25 @@ fn check_object(object: &ObjectRef) -> Result<()> {
     Ok(())
 }
 
-/// Returns a warning if the rules give control of the cluster or of a namespace.
+/// Returns a warning if the rules give control of the cluster.
 fn describe_privileges(rules: &ManifestRules) -> Option<String> {
-    let escalates = |group: &str| group == rbac::GROUP && rules.rbac_escalation;
     let mut causes = Vec::new();
     for (group, resource) in rules.cluster.rules.iter().flat_map(Rule::pairs) {
         let controls_api = ["admissionregistration.k8s.io", "apiregistration.k8s.io"].contains(&group);
-        if escalates(group) || controls_api || resource == "persistentvolumes" {
+        if (group == rbac::GROUP && rules.cluster.rbac_escalation) || controls_api || resource == "persistentvolumes" {
             causes.push(resource.to_owned());
         }
     }
     let system = rules.namespaced.iter().filter(|entry| entry.namespace == SYSTEM_NAMESPACE);
+    let system_escalates = system.clone().any(|entry| entry.rbac_escalation);
     for (group, resource) in system.flat_map(|entry| &entry.rules).flat_map(Rule::pairs) {
-        if escalates(group) || POD_RESOURCES.iter().any(|(_, name)| *name == resource) {
+        if (group == rbac::GROUP && system_escalates) || POD_RESOURCES.iter().any(|(_, name)| *name == resource) {
             causes.push(format!("{resource} in {SYSTEM_NAMESPACE}"));
         }
     }
     causes.extend(rules.pod_security_labels.then(|| "podSecurityLabels".to_owned()));
     if causes.is_empty() {
-        let warning =
-            "rbacEscalation gives full control, including Secrets, of each namespace that lists roles or rolebindings";
-        return rules.rbac_escalation.then(|| warning.to_owned());
+        return None;
     }
     Some(format!(
         "these values amount to cluster-admin, for the agent and for everyone who may roll out the following: {}",
@@ -227,7 +237,7 @@ mod tests {
                 "metadata": {"namespace": namespace, "name": "x"},
                 "rules": [{"apiGroups": [rbac::GROUP], "resources": [resource], "verbs": ["get"]}]});
             let (values, warnings) = extend("null", &format!("manifests: [{role}]")).unwrap();
-            assert_eq!(values["manifests"]["rbacEscalation"] == true, expected.is_some(), "{role}");
+            assert_eq!(values.to_string().contains("rbacEscalation"), expected.is_some(), "{role}");
             assert!(expected.map_or(warnings.is_empty(), |text| warnings.contains(text)), "{warnings}");
         }
     }

@@ -65,8 +65,8 @@ pub(super) fn runs_to_completion(object: &ObjectRef) -> bool {
 }
 
 /// Returns the name for a hook whose own name is taken. It has at most 63 characters, the limit for a Job.
-pub(super) fn alternate_name(name: &str) -> String {
-    format!("{}-{:.8}", format!("{name:.54}").trim_end_matches('.'), short_sha256(name))
+pub(super) fn alternate_name(name: &str, salt: &str) -> String {
+    format!("{}-{:.8}", format!("{name:.54}").trim_end_matches('.'), short_sha256(&format!("{name}{salt}")))
 }
 
 /// Builds the object to create for a hook.
@@ -152,7 +152,7 @@ mod tests {
             let live = json!({"metadata": {"annotations": {TOKEN_ANNOTATION: token}, "managedFields": [{"manager": manager}]}});
             assert_eq!(handle_existing(&hook(kind, policy), &live, Some("current")), expected, "{kind} {live}");
         }
-        assert_eq!(alternate_name(&"a".repeat(63)).len(), 63);
+        assert_eq!(alternate_name(&"a".repeat(63), "").len(), 63);
     }
 
     #[test]

@@ -74,8 +74,7 @@ impl Applier {
             return Ok(HookState::Waiting("its kind is not installed in this cluster".to_owned()));
         };
         if let Some((live, _)) = slot.existing.take_if(|(_, action)| *action == Existing::Replace) {
-            self.check_fence(ctx.assignment).await?;
-            self.with_lease(objects::delete(&self.client, &slot.object, &slot.kind, &uid(&live))).await?;
+            self.delete_unless_retained(ctx.assignment, &slot.object, &slot.kind, &live).await?;
             if objects::read(&self.client, &slot.object, &slot.kind).await?.is_some() {
                 return Ok(HookState::Waiting("the object of its previous run is being deleted".to_owned()));
             }
@@ -126,7 +125,7 @@ impl Applier {
         };
         self.check_fence(ctx.assignment).await?;
         if hook.settings.delete_policies.contains(&policy) {
-            return self.with_lease(objects::delete(&self.client, &object, &kind, &started.uid)).await;
+            return self.delete_unless_retained(ctx.assignment, &object, &kind, &live).await.map(drop);
         }
         let mut next = live.clone();
         if let Some((ttl, desired)) =
@@ -142,15 +141,27 @@ impl Applier {
     async fn find_slot(&self, hook: &DesiredHook, token: Option<&str>) -> Result<Option<Slot>, Error> {
         let listed = &hook.target.object;
         let Some(kind) = self.find_allowed_kind(listed).await? else { return Ok(None) };
-        for name in [listed.name.clone(), plan::alternate_name(&listed.name)] {
+        // Each run of a Job with a keep annotation needs a name of its own.
+        for name in [
+            listed.name.clone(),
+            plan::alternate_name(&listed.name, ""),
+            plan::alternate_name(&listed.name, &format!("{token:?}")),
+        ] {
             let object = ObjectRef { name, ..listed.clone() };
             let live = objects::read(&self.client, &object, &kind).await?;
-            let action = live.as_ref().map(|live| plan::handle_existing(hook, live, token));
+            let mut action = live.as_ref().map(|live| plan::handle_existing(hook, live, token));
+            if let (Some(live), Some(Existing::Replace)) = (&live, action)
+                && self.find_retention(&object, live).await?.is_some()
+            {
+                action = Some(if plan::runs_to_completion(&object) { Existing::Avoid } else { Existing::Update });
+            }
             if action != Some(Existing::Avoid) {
                 return Ok(Some(Slot { object, kind, existing: live.zip(action) }));
             }
         }
-        Err(Error::NotAllowed(format!("hook {listed} exists and was not created by the agent; delete it")))
+        Err(Error::NotAllowed(format!(
+            "hook {listed} exists and was not created by the agent, or has a keep annotation; delete it"
+        )))
     }
 
     /// Writes a hook's object and returns it. Without the token of an event, this is a dry run.

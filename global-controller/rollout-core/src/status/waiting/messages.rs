@@ -14,10 +14,6 @@ use crate::{
     Address, DependencyWait, Finding, MemberProblem, Millis, MissingSource, ShortList, SourceKind, TemplateProblem,
 };
 
-/// Fragments of API server errors that indicate an immutable field.
-const IMMUTABLE_FIELD_ERRORS: [&str; 4] =
-    ["immutable", "Forbidden: updates to", "may not change once set", "updates may not change fields"];
-
 /// The next step for a run that is on hold because members failed. The abort command follows it.
 const FIX_OR_ABORT: &str = "Fix the workload or the spec. To roll back, run:";
 
@@ -173,7 +169,8 @@ impl WaitingOn {
             ),
             Self::RollbackBlocked { member, reason } => format_rollback_blocked(member, reason, rollout),
             Self::ManagedByGitOps { members } => format_managed_by_gitops(members, rollout),
-            Self::HubUnreachable => "Hub API server unreachable; rollout on hold until the watch recovers. Check the API server and the controller's permission to watch it.".to_owned(),
+            Self::HubUnreachable { is_new_leader: true } => "A newly elected leader has not listed the hub's objects yet; rollout on hold until it has. If elections repeat, give the controllers more CPU or raise store.electionTimeoutMillis.".to_owned(),
+            Self::HubUnreachable { is_new_leader: false } => "Hub API server unreachable; rollout on hold until the watch recovers. Check the API server and the controller's permission to watch it.".to_owned(),
             Self::MemberUnreachable { members, allowed } => format_members_unreachable(members, *allowed),
             Self::StrictTolerance { members } => format!(
                 "Cannot reach {}, where the update may have failed. The rollout is on hold until the connection recovers (failureTolerance is Strict). Check the agent's logs and its connection to the hub.",
@@ -303,16 +300,8 @@ fn format_managed_by_gitops(members: &ShortList<MemberProblem>, rollout: &str) -
     )
 }
 
-/// Returns the message for API servers that rejected the change. For an immutable field, suggests recreating the
-/// object.
 fn format_rejected(members: &ShortList<MemberProblem>) -> String {
-    let is_immutable =
-        |member: &MemberProblem| IMMUTABLE_FIELD_ERRORS.iter().any(|fragment| member.cause().contains(fragment));
-    let remedy = if members.first.iter().any(is_immutable) {
-        "Change the spec, or delete the object on the cluster so that it is recreated (this also deletes its pods or data)."
-    } else {
-        "Fix the cause on the cluster and the rollout continues automatically, or change the spec."
-    };
+    let remedy = "Fix the cause on the cluster and the rollout continues automatically, or change the spec.";
     format!("Change rejected on {}: {}. {remedy}", members.subject(), members.format_causes())
 }
 

@@ -361,7 +361,7 @@ fn reason_before_start(state: &RolloutState, rollout: &Rollout, inputs: &Inputs)
     } else if inputs.hub_fresh {
         dependency_wait(state, rollout, inputs).map_or(WaitingOn::Decision, WaitingOn::Dependency)
     } else {
-        WaitingOn::HubUnreachable
+        hub_unreachable(inputs)
     }
 }
 
@@ -570,7 +570,7 @@ fn gate_reason(gate: &GateEvaluation, now: Millis) -> WaitingOn {
 /// Returns the waiting reason for members that are in progress in a run, or in its catch-up after it succeeded.
 fn members_in_progress(view: &RolloutView<'_>, run: &Run, is_catching_up: bool) -> Option<WaitingOn> {
     if !view.inputs.hub_fresh {
-        return Some(WaitingOn::HubUnreachable);
+        return Some(hub_unreachable(view.inputs));
     }
     let problems_in = |category| non_empty(view.problems(CampaignKind::Latest, category));
     let applying = view.list_unless_deciding(view.count(MemberCategory::Applying), || {
@@ -653,4 +653,10 @@ fn no_capacity(view: &RolloutView<'_>, run: &Run) -> Option<WaitingOn> {
 fn agent_too_old(view: &RolloutView<'_>, kind: CampaignKind, run: &Run) -> Option<WaitingOn> {
     let members = view.names(kind, MemberCategory::AgentTooOld);
     (!members.is_empty()).then(|| WaitingOn::AgentTooOld { members, required_level: run.payload.api_level() })
+}
+
+fn hub_unreachable(inputs: &Inputs) -> WaitingOn {
+    /// The time without a response after which a watch is stale.
+    const STALE_MILLIS: i64 = 30_000;
+    WaitingOn::HubUnreachable { is_new_leader: inputs.now < inputs.leading_since + STALE_MILLIS }
 }

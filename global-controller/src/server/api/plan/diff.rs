@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
+use crds::deletion::{Retention, allows_data_loss, allows_replacement, may_own_data};
 use crds::{
     FullPayload, Manifest, ManifestBundle, ObjectChange, ObjectDiff, ObjectRef, Override, PlannedDiff, Revision,
     has_variable,
@@ -150,12 +151,17 @@ impl<'a> Differ<'a> {
             [before, Some(after)] => {
                 let old = before.map(|before| self.render(before)).transpose()?;
                 let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
-                diff.compare("", &old.unwrap_or_default(), &self.render(after)?);
+                let (old, new) = (old.unwrap_or_default(), self.render(after)?);
+                diff.compare("", &old, &new);
                 object_diff(after.1.object.to_string(), change, diff)
+                    .map(|diff| ObjectDiff { text: (describe_update(&old, &new) + &diff.text).into(), ..diff })
             }
-            [before, None] => {
-                before.and_then(|(_, document)| object_diff(document.object.to_string(), ObjectChange::Removed, diff))
+            [Some(before), None] => {
+                let object = &before.1.object;
+                let text = describe_retention(object, &self.render(before)?).into();
+                Some(ObjectDiff { object: object.to_string(), change: ObjectChange::Removed, text })
             }
+            [None, None] => None,
         };
         if !versions.iter().flatten().any(|(_, document)| document.varies) {
             self.common.insert(key, result.clone());
@@ -171,6 +177,28 @@ impl<'a> Differ<'a> {
             render_object(manifest, &side.documents.overrides, side.overrides)?.unwrap_or(Manifest(Value::Null));
         manifest.substitute(side.variables)?;
         Ok(manifest.0)
+    }
+}
+
+/// Says whether an update may delete something.
+fn describe_update(old: &Value, new: &Value) -> String {
+    match Retention::of_scaling(old, new) {
+        Some(reason) => format!("  held, because {reason}\n"),
+        None if allows_replacement(new) && !old.is_null() => {
+            "  deleted and recreated if one of these fields is immutable\n".to_owned()
+        }
+        None => String::new(),
+    }
+}
+
+/// Says whether the agents will retain an object that leaves the payload. Only they can see what it owns.
+fn describe_retention(object: &ObjectRef, manifest: &Value) -> String {
+    match Retention::of(object, manifest) {
+        Some(reason) => format!("  retained, because {reason}\n"),
+        None if may_own_data(object) && !allows_data_loss(manifest) => {
+            "  retained wherever it may own a volume claim\n".to_owned()
+        }
+        None => String::new(),
     }
 }
 

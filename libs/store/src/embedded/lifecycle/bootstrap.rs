@@ -24,6 +24,8 @@ use crate::restore;
 
 /// Interval between polls of the peers. Short, because polling is cheap and a new store should elect a leader quickly.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time in which the other replicas usually get a volume, pull the image and start.
+const USUAL_STARTUP: Duration = Duration::from_mins(2);
 
 /// How this replica becomes part of a store, as determined by polling its peers.
 enum JoinPlan {
@@ -34,14 +36,30 @@ enum JoinPlan {
     Join(Formation, Roster, u64),
 }
 
+/// Why this replica is not part of a store yet.
+enum Blocker {
+    /// The other replicas are not ready, as in any installation.
+    Peers(String),
+    /// This replica's data does not belong to the store of its peers.
+    OwnData(String),
+}
+
 /// Polls the peers until this replica can bootstrap or join a store, then starts it.
 pub(crate) async fn run(shared: Arc<ReplicaState>, commands: Receiver<Command>) {
     let mut poller = Poller::every(POLL_INTERVAL);
+    let started = std::time::Instant::now();
     let plan = loop {
         match poll_peers(&shared).await {
             Ok(plan) => break plan,
-            Err(reason) if poller.should_log() => tracing::warn!(reason, "store is not bootstrapped yet"),
-            Err(_) => {}
+            Err(_) if !poller.should_log() => {}
+            Err(Blocker::Peers(reason)) if started.elapsed() < USUAL_STARTUP => {
+                tracing::info!(reason, "waiting for the other replicas");
+            }
+            Err(Blocker::Peers(reason)) => tracing::warn!(
+                reason,
+                "store is not bootstrapped yet; if most volumes are lost, see 'Recovering from quorum loss' in docs/operations/disaster-recovery.md"
+            ),
+            Err(Blocker::OwnData(reason)) => tracing::warn!(reason, "store is not bootstrapped yet"),
         }
         if !poller.wait(&shared).await {
             return;
@@ -72,7 +90,7 @@ pub(super) fn bootstrap(shared: &ReplicaState, formation: Formation) -> Result<(
 }
 
 /// Polls every peer once. Returns how to become part of a store, or everything that still prevents it.
-async fn poll_peers(shared: &ReplicaState) -> Result<JoinPlan, String> {
+async fn poll_peers(shared: &ReplicaState) -> Result<JoinPlan, Blocker> {
     let identity = shared.identity();
     let mut members: BTreeMap<String, u64> = [(identity.id.clone(), identity.incarnation)].into();
     let mut restored = identity.restored.clone();
@@ -88,18 +106,16 @@ async fn poll_peers(shared: &ReplicaState) -> Result<JoinPlan, String> {
         if let Some(formation) = hello.formation {
             let is_founder = formation.members.get(&identity.id) == Some(&identity.incarnation);
             if is_founder || identity.restored.is_some() || !shared.config.has_fixed_names() {
-                return adopt_formation(shared, &peer.id, formation, hello.roster.as_ref()).map(JoinPlan::Bootstrap);
+                return adopt_formation(shared, &peer.id, formation, hello.roster.as_ref())
+                    .map(JoinPlan::Bootstrap)
+                    .map_err(Blocker::OwnData);
             }
             let roster = hello.roster.unwrap_or_default();
             let added = roster.by_name(&identity.id).filter(|added| added.incarnation == identity.incarnation);
             if let Some(raft_id) = added.map(|added| added.number) {
                 return Ok(JoinPlan::Join(formation, roster, raft_id));
             }
-            blockers.push(format!(
-                "{} belongs to a store whose leader has not added this replica yet; if the store has no leader because most \
-                 volumes are lost, see 'Recovering from quorum loss' in docs/operations/disaster-recovery.md",
-                peer.id
-            ));
+            blockers.push(format!("{} belongs to a store whose leader has not added this replica yet", peer.id));
             continue;
         }
         match agree_on_backup(restored.as_ref(), &hello) {
@@ -113,7 +129,7 @@ async fn poll_peers(shared: &ReplicaState) -> Result<JoinPlan, String> {
     if blockers.is_empty() {
         Ok(JoinPlan::Bootstrap(Formation { members, restored }))
     } else {
-        Err(blockers.join("; "))
+        Err(Blocker::Peers(blockers.join("; ")))
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) fn start(
     let options = super::recovery_options(shared, &shared.identity());
     let RecoveredState { hard_state, snapshot, entries, table, wal, repair } =
         recover::recover(&shared.layout, &options).map_err(|source| OpenError::Recover { path, source })?;
-    tracing::info!(snapshot = snapshot.position.index, entries = entries.len(), "replica recovered");
+    tracing::info!(snapshot = snapshot.position.index, entries = entries.len(), "replica loaded its state");
     // A crash right after bootstrap can leave the restored backup behind.
     restore::remove_backup(&shared.layout);
     shared.history.reset(table.revision());

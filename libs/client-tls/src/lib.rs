@@ -1,5 +1,7 @@
-//! TLS settings that accept the certificates that Go accepts.
+//! The TLS settings for external servers. They accept the certificates that Go accepts, so a server that works
+//! with kubectl or Prometheus works here.
 
+use std::error::Error as StdError;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -13,34 +15,68 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use x509_parser::certificate::X509Certificate;
 
-use crate::Error;
+/// The reason why certificates cannot be used. The message never contains a key.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
 
 /// The key types that `ring` implements.
 const SUPPORTED_KEYS: &str =
     "supported keys are RSA with 2048 to 4096 bits, ECDSA P-256 and P-384, and Ed25519, but not P-521";
 
 /// Returns the certificates in a CA bundle, in DER. Anything else in the bundle is skipped.
-pub(crate) fn parse_roots(pem: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+pub fn parse_roots(pem: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let roots: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().map(|root| root.to_vec()).collect();
     if roots.is_empty() {
-        return Err(Error("cluster.certificate-authority contains no PEM certificate".to_owned()));
+        return Err(Error("the certificate authority contains no PEM certificate".to_owned()));
     }
     Ok(roots)
 }
 
 /// How the server's certificate is verified.
 #[derive(Clone, PartialEq)]
-pub(crate) enum Trust {
+pub enum Trust {
     /// Against these certificates, in DER.
     Roots(Vec<Vec<u8>>),
-    /// Against the operating system's certificates.
-    System,
+    /// Against the operating system's certificates, and these additional ones in DER.
+    System(Vec<Vec<u8>>),
     /// Not at all.
     Any,
 }
 
+/// Returns the builder of an HTTP client. `identity` is a client certificate and its key, in PEM.
+pub fn http_client(trust: &Trust, identity: Option<&(Vec<u8>, Vec<u8>)>) -> Result<reqwest::ClientBuilder, Error> {
+    let (mut config, _) = client_config(trust, identity)?;
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(reqwest::Client::builder().tls_backend_preconfigured(config))
+}
+
+/// Like [`http_client`], for one server whose CA bundle, in PEM, replaces the system's. The client follows no
+/// redirects, which could leak credentials.
+pub fn server_client(
+    is_https: bool,
+    ca: Option<&[u8]>,
+    identity: Option<&(Vec<u8>, Vec<u8>)>,
+) -> Result<reqwest::ClientBuilder, Error> {
+    let builder = match ca {
+        Some(pem) => http_client(&Trust::Roots(parse_roots(pem)?), identity)?,
+        None if is_https => http_client(&Trust::System(Vec::new()), identity)?,
+        // Plain HTTP must work on a system without certificates.
+        None => reqwest::Client::builder().tls_certs_only([]),
+    };
+    Ok(builder.redirect(reqwest::redirect::Policy::none()))
+}
+
+/// Returns an error and its causes, including those that an I/O error wraps and `source` skips.
+pub fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |cause| match cause.downcast_ref::<std::io::Error>() {
+        Some(io) => io.get_ref().map(|inner| inner as &dyn StdError),
+        None => (*cause).source(),
+    })
+}
+
 /// Returns the TLS settings for an identity in PEM, and the expiry of its certificate.
-pub(crate) fn client_config(
+pub fn client_config(
     trust: &Trust,
     identity: Option<&(Vec<u8>, Vec<u8>)>,
 ) -> Result<(ClientConfig, Option<Timestamp>), Error> {
@@ -66,15 +102,9 @@ pub(crate) fn client_config(
 }
 
 /// Explains the TLS errors whose own message does not state the cause.
-pub(crate) fn explain(error: &rustls::Error) -> Option<String> {
+pub fn explain(error: &rustls::Error) -> Option<String> {
     use {AlertDescription as Alert, CertificateError as Certificate, rustls::Error as Tls};
     Some(match error {
-        Tls::InvalidCertificate(Certificate::UnknownIssuer | Certificate::BadSignature) => {
-            "the server's certificate is not signed by the kubeconfig's certificate authority (by default, the system's)".to_owned()
-        }
-        Tls::InvalidCertificate(Certificate::NotValidForNameContext { .. }) => {
-            format!("{error}; correct the server or set tls-server-name")
-        }
         Tls::InvalidCertificate(
             Certificate::UnsupportedSignatureAlgorithmContext { .. }
             | Certificate::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
@@ -107,16 +137,17 @@ impl Verifier {
     fn new(trust: &Trust, provider: &Arc<CryptoProvider>) -> Result<Self, Error> {
         let (chains, roots): (Option<Arc<dyn ServerCertVerifier>>, _) = match trust {
             Trust::Any => (None, Vec::new()),
-            Trust::System => {
-                let system = rustls_platform_verifier::Verifier::new(Arc::clone(provider));
-                let describe = |error| Error(format!("cluster.certificate-authority is not set: {error}"));
-                (Some(Arc::new(system.map_err(describe)?)), Vec::new())
+            Trust::System(roots) => {
+                let extra = roots.iter().cloned().map(CertificateDer::from);
+                let system = rustls_platform_verifier::Verifier::new_with_extra_roots(extra, Arc::clone(provider));
+                let describe = |error| Error(format!("no certificate authority is set: {error}"));
+                (Some(Arc::new(system.map_err(describe)?)), roots.clone())
             }
             Trust::Roots(roots) => {
                 let mut store = RootCertStore::empty();
                 store.add_parsable_certificates(roots.iter().map(|root| CertificateDer::from_slice(root)));
                 let chains = WebPkiServerVerifier::builder_with_provider(store.into(), Arc::clone(provider)).build();
-                let describe = |_| Error("cluster.certificate-authority contains no valid certificate".to_owned());
+                let describe = |_| Error("the certificate authority contains no valid certificate".to_owned());
                 (Some(chains.map_err(describe)?), roots.clone())
             }
         };
@@ -165,7 +196,12 @@ impl ServerCertVerifier for Verifier {
             return reject("has no subject alternative names, which kubectl also requires");
         }
         if !self.is_trusted_directly(der, &leaf) {
-            return Err(if leaf.is_ca() { CertificateError::UnknownIssuer.into() } else { error });
+            let is_unknown =
+                [CertificateError::UnknownIssuer.into(), CertificateError::BadSignature.into()].contains(&error);
+            if is_unknown || leaf.is_ca() {
+                return reject("is not signed by the configured certificate authority (by default, the system's)");
+            }
+            return Err(error);
         }
         verify_server_name(&ParsedCertificate::try_from(der)?, name).map(|()| ServerCertVerified::assertion())
     }

@@ -1,0 +1,88 @@
+//! Deletes an object so that it can be created with other immutable fields.
+//!
+//! The snapshot is stored first. An agent that restarts in between finds a missing object, and creates it.
+
+use crds::deletion::{Retention, allows_replacement};
+use crds::{Hook, ObjectRef};
+use serde_json::Value;
+
+use crate::apply::change_log::WritePurpose;
+use crate::apply::desired::DesiredObject;
+use crate::apply::diff::completed_jobs::is_job;
+use crate::apply::errors::{Error, SyncError};
+use crate::apply::snapshot::{ManifestState, SavedObject, uid};
+use crate::apply::{Applier, SyncContext};
+use crate::cluster::discovery::Kind;
+use crate::cluster::objects;
+use crate::health::live_objects::LiveObjects;
+
+impl Applier {
+    /// Checks that replacing an object loses no data.
+    pub(in crate::apply) async fn check_replacement(&self, object: &ObjectRef, live: &Value) -> Result<(), Error> {
+        reject_if_retained(object, self.find_retention(object, live).await?)
+    }
+
+    /// Returns true if only a replacement can restore an object, and the object permits that or is itself a replacement.
+    pub(in crate::apply) async fn rolls_back_by_replacement(
+        &self,
+        ctx: &SyncContext<'_>,
+        target: &DesiredObject,
+        kind: &Kind,
+    ) -> Result<bool, Error> {
+        let (object, state) = (&target.object, &ctx.stored.state);
+        let Some(live) = &ctx.live_objects.value(object).filter(|_| !target.is_field_patch) else { return Ok(false) };
+        let is_created = state.entry(object).is_some_and(|entry| entry.created && entry.uid == Some(uid(live)));
+        let is_recreated = state.saved(object).is_some_and(|saved| saved.uid != Some(uid(live)));
+        let is_permitted = allows_replacement(live) || (is_recreated && (is_created || Hook::parse(live).is_some()));
+        let Some(restored) = target.patch(live).filter(|_| is_permitted) else { return Ok(false) };
+        match objects::patch_object(&self.client, (object, kind), (live, &restored), &ctx.manager, true).await {
+            Err(error) if error.fails_validation() => Ok(self.dry_run_create(ctx, (target, kind)).await?.is_some()),
+            Err(error) if error.is_overload() => Err(error.into()),
+            // An update can keep a value that it omits, such as the `clusterIP` of a Service.
+            Ok(Some(patched)) if is_recreated => {
+                let (set, values) = target.unpack_fields().unwrap_or_default();
+                let differs = |other: &Value| set.project(&patched)["spec"] != set.project(other)["spec"];
+                Ok(differs(&values) && self.dry_run_create(ctx, (target, kind)).await?.as_ref().is_some_and(differs))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Deletes the live object if the target must replace it.
+    pub(super) async fn delete_if_replaced(
+        &self,
+        ctx: &mut SyncContext<'_>,
+        target: &DesiredObject,
+        kind: &Kind,
+    ) -> Result<(), SyncError> {
+        let object = &target.object;
+        let is_replaced = if ctx.desired.is_rollback {
+            self.rolls_back_by_replacement(ctx, target, kind).await?
+        } else {
+            ctx.dry_runs.replacements.contains(object)
+        };
+        let Some(live) = &is_replaced.then(|| ctx.live_objects.value(object)).flatten() else { return Ok(()) };
+        if !ctx.desired.is_rollback {
+            ctx.stored.state.extend_snapshot(&SavedObject::capture_whole(object, live));
+            self.check_lease()?;
+            self.save_state(ctx).await?;
+        }
+        reject_if_retained(object, self.delete_unless_retained(ctx.assignment, object, kind, live).await?)?;
+        self.changes.record(ctx.assignment, WritePurpose::Apply, &format!("{object} (replaced)"));
+        ctx.live_objects.insert(object, None);
+        Ok(())
+    }
+}
+
+fn reject_if_retained(object: &ObjectRef, retention: Option<Retention>) -> Result<(), Error> {
+    let Some(reason) = retention else { return Ok(()) };
+    Err(Error::NotAllowed(format!("{object} cannot be replaced to change an immutable field, because {reason}")))
+}
+
+/// Returns true for a Job that the rollout has replaced. Restoring it would run an older migration again.
+pub(super) fn is_replaced_job(object: &ObjectRef, state: &ManifestState, live_objects: &LiveObjects) -> bool {
+    let is_replacement = |live: Value| {
+        allows_replacement(&live) && state.saved(object).is_some_and(|saved| saved.uid != Some(uid(&live)))
+    };
+    is_job(object) && live_objects.value(object).is_some_and(is_replacement)
+}

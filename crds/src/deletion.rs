@@ -1,0 +1,144 @@
+//! What an object's kind and content say about deleting it (rule 20). The agent also checks what the object owns.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use crate::ObjectRef;
+
+/// With the value `true`, permits a deletion that may delete volume claims.
+pub const ALLOW_DATA_LOSS_ANNOTATION: &str = "rollout.example.com/allow-data-loss";
+/// With the value `enabled`, permits deleting and recreating an object to change an immutable field.
+pub const FORCE_ANNOTATION: &str = "rollout.example.com/force";
+
+/// The Helm, Argo CD and Flux annotations that exempt an object from deletion, as (key, value).
+pub const KEEP_ANNOTATIONS: [(&str, &str); 4] = [
+    ("helm.sh/resource-policy", "keep"),
+    ("argocd.argoproj.io/sync-options", "Prune=false"),
+    ("argocd.argoproj.io/sync-options", "Delete=false"),
+    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+];
+
+/// Kinds whose deletion destroys objects or data that the rollout does not own, as (group, kind).
+const PROTECTED_KINDS: [(&str, &str); 5] = [
+    ("", "Namespace"),
+    ("apiextensions.k8s.io", "CustomResourceDefinition"),
+    ("", "PersistentVolume"),
+    ("", "PersistentVolumeClaim"),
+    ("", "Secret"),
+];
+
+/// API groups, with their subgroups, whose kinds have no volumes: Kubernetes itself, routing, scaling and certificates.
+const STATELESS_GROUPS: [&str; 9] = [
+    "k8s.io",
+    "istio.io",
+    "linkerd.io",
+    "traefik.io",
+    "projectcontour.io",
+    "route.openshift.io",
+    "elbv2.k8s.aws",
+    "keda.sh",
+    "cert-manager.io",
+];
+
+/// Why an object must not be deleted. It displays as a clause, such as "its kind is never deleted".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// Objects of this kind are never deleted.
+    ProtectedKind,
+    /// The object has the keep annotation with this key.
+    Kept(&'static str),
+    /// Deleting the object would or could delete a volume claim, with this evidence.
+    Data(String),
+}
+
+impl Retention {
+    /// Returns the reason to retain an object that follows from `content`, a manifest or a live object.
+    pub fn of(object: &ObjectRef, content: &Value) -> Option<Self> {
+        if is_protected_kind(object) {
+            return Some(Self::ProtectedKind);
+        }
+        if let Some((key, _)) = KEEP_ANNOTATIONS.iter().find(|(key, value)| has_option(content, key, value)) {
+            return Some(Self::Kept(key));
+        }
+        let spec = &content["spec"];
+        let deletes_claims = spec["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete"
+            && spec["volumeClaimTemplates"].get(0).is_some();
+        (deletes_claims && !allows_data_loss(content))
+            .then(|| Self::Data("its persistentVolumeClaimRetentionPolicy deletes its volume claims".to_owned()))
+    }
+
+    /// Returns the reason not to apply the replica count in `next`, which may have only some fields of the object.
+    pub fn of_scaling(live: &Value, next: &Value) -> Option<Self> {
+        let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
+        let deletes_claims = next.pointer(policy).or_else(|| live.pointer(policy))? == "Delete"
+            && live["spec"]["volumeClaimTemplates"].get(0).is_some()
+            && next["spec"]["replicas"].as_i64()? < live["spec"]["replicas"].as_i64()?;
+        (deletes_claims && !allows_data_loss(live) && !allows_data_loss(next)).then(|| {
+            Self::Data(format!(
+                "scaling it from {} to {} replicas deletes volume claims",
+                live["spec"]["replicas"], next["spec"]["replicas"]
+            ))
+        })
+    }
+}
+
+impl fmt::Display for Retention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ProtectedKind => write!(f, "its kind is never deleted"),
+            Self::Kept(key) => write!(f, "it has the annotation {key}"),
+            Self::Data(evidence) => write!(f, "{evidence}, and it lacks {ALLOW_DATA_LOSS_ANNOTATION}=true"),
+        }
+    }
+}
+
+/// Returns true if objects of this kind are never deleted.
+pub fn is_protected_kind(object: &ObjectRef) -> bool {
+    PROTECTED_KINDS.contains(&(object.group(), object.kind.as_str()))
+}
+
+/// Returns true for a `StatefulSet`, and for a kind that an operator may back with volumes.
+pub fn may_own_data(object: &ObjectRef) -> bool {
+    let group = object.group();
+    let is_in = |parent: &&str| group.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    object.kind == "StatefulSet" || (group.contains('.') && !STATELESS_GROUPS.iter().any(is_in))
+}
+
+/// Returns true if a manifest or live object has [`ALLOW_DATA_LOSS_ANNOTATION`].
+pub fn allows_data_loss(content: &Value) -> bool {
+    has_option(content, ALLOW_DATA_LOSS_ANNOTATION, "true")
+}
+
+/// Returns true if a manifest or live object has [`FORCE_ANNOTATION`] or its equivalent in Flux.
+pub fn allows_replacement(content: &Value) -> bool {
+    [FORCE_ANNOTATION, "kustomize.toolkit.fluxcd.io/force"].iter().any(|key| has_option(content, key, "enabled"))
+}
+
+fn has_option(content: &Value, key: &str, expected: &str) -> bool {
+    let options = content["metadata"]["annotations"][key].as_str().unwrap_or_default();
+    options.split(',').any(|option| option.trim().eq_ignore_ascii_case(expected))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rule_20_keep_annotations_and_protected_kinds_outrank_the_permission_to_lose_data() {
+        for (kind, key, value, is_retained) in [
+            ("Service", "helm.sh/resource-policy", "keep", true),
+            ("Service", "argocd.argoproj.io/sync-options", "ServerSideApply=true, Prune=false", true),
+            ("Service", "argocd.argoproj.io/sync-options", "Prune=confirm", false),
+            ("Service", "kustomize.toolkit.fluxcd.io/prune", "Disabled", true),
+            ("Service", "example.com/policy", "keep", false),
+            ("PersistentVolumeClaim", "example.com/policy", "delete", true),
+        ] {
+            let object = ObjectRef { api_version: "v1".into(), kind: kind.into(), ..ObjectRef::default() };
+            let content = json!({"metadata": {"annotations": {key: value, ALLOW_DATA_LOSS_ANNOTATION: "true"}}});
+            assert_eq!(Retention::of(&object, &content).is_some(), is_retained, "{kind} {key}: {value}");
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Verdicts on a bad day: slow and failing API servers, and controllers that are starved of CPU.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use crds::Phase;
+use e2e::control_plane::ControlPlane;
+use e2e::harness::TestDir;
+use e2e::node::Isolation;
+use e2e::playground::{Options, Playground};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use serde_json::json;
+
+use crate::common::{
+    EAST, V2, WEST, apply, controllers, kubectl_on, members_with, rollout, rollout_of, start_fleet, status, stop_fleet,
+};
+use crate::hooks::config;
+
+const LATENCY: Duration = Duration::from_secs(2);
+const ERROR_RATE: f64 = 0.2;
+const RUN_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The source of random errors, or `None` while the API servers are well.
+type Overload = Arc<Mutex<Option<StdRng>>>;
+
+#[derive(Clone)]
+struct Proxy {
+    client: reqwest::Client,
+    url: String,
+    token: String,
+    overload: Overload,
+}
+
+impl Proxy {
+    /// Restarts the parts behind a proxy for their cluster's API server.
+    async fn insert(playground: &Playground, plane: &ControlPlane, parts: &[String], overload: &Overload) {
+        let token = playground.slot(&parts[0]).unwrap().file("var/run/secrets/kubernetes.io/serviceaccount/token");
+        let ca = reqwest::Certificate::from_pem(plane.server().ca.as_bytes()).unwrap();
+        let proxy = Self {
+            client: reqwest::Client::builder().no_proxy().http1_only().tls_certs_only([ca]).build().unwrap(),
+            url: plane.server().url.clone(),
+            token: std::fs::read_to_string(token).unwrap(),
+            overload: Arc::clone(overload),
+        };
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let router = axum::Router::new().fallback(move |request| proxy.respond(request));
+        tokio::spawn(axum::serve(listener, router).into_future());
+        for part in parts {
+            let path = playground.slot(part).unwrap().file("kubeconfig");
+            std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace(&plane.server().url, &url)).unwrap();
+            playground.stop_part(part).await.unwrap();
+            playground.start_part(part).await.unwrap();
+        }
+    }
+
+    async fn respond(self, request: Request) -> Response {
+        let fault = self
+            .overload
+            .lock()
+            .as_mut()
+            .map(|random| random.random_bool(ERROR_RATE).then(|| [429, 500, 503, 504][random.random_range(0..4)]));
+        if fault.is_some() {
+            tokio::time::sleep(LATENCY).await;
+        }
+        let Some(code) = fault.flatten() else {
+            return self.forward(request).await.unwrap_or_else(|_| StatusCode::BAD_GATEWAY.into_response());
+        };
+        if code == 504 {
+            // A write that timed out may still have happened.
+            drop(self.forward(request).await);
+        }
+        let status =
+            json!({"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": code, "message": "overloaded"});
+        (StatusCode::from_u16(code).unwrap(), axum::Json(status)).into_response()
+    }
+
+    async fn forward(&self, request: Request) -> anyhow::Result<Response> {
+        let (head, body) = request.into_parts();
+        let request = self.client.request(head.method, format!("{}{}", self.url, head.uri)).headers(head.headers);
+        let response = request.bearer_auth(&self.token).body(to_bytes(body, usize::MAX).await?).send().await?;
+        Ok(Response::from(response).map(Body::new))
+    }
+}
+
+/// Stops one controller after another for 500ms, each of them every 3s.
+async fn starve(playground: &Playground) {
+    for name in controllers::ids(playground).iter().cycle() {
+        let pid = Pid::from_raw(playground.pid(name).unwrap().unwrap().cast_signed());
+        // In its own task, so that no controller stays stopped.
+        let pause = tokio::spawn(async move {
+            for signal in [Signal::SIGSTOP, Signal::SIGCONT] {
+                kill(pid, signal).unwrap();
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        });
+        pause.await.unwrap();
+    }
+}
+
+fn count_in_logs(playground: &Playground, parts: &[String], text: &str) -> usize {
+    let read = |part: &String| std::fs::read_to_string(playground.slot(part).unwrap().part.log()).unwrap();
+    parts.iter().map(|part| read(part).matches(text).count()).sum()
+}
+
+async fn wait_for_end(playground: &Playground, name: &str, run: i64, phase: Phase) -> anyhow::Result<()> {
+    let started = Instant::now();
+    e2e::harness::wait_for(&format!("run {run} of {name} to be {phase:?}"), RUN_TIMEOUT, || async {
+        let status = status(playground, name).await?;
+        Ok(if (status.run, status.phase) == (run, Some(phase)) { Ok(()) } else { Err(format!("{status:?}")) })
+    })
+    .await?;
+    eprintln!("run {run} of {name} was {phase:?} after {}s", started.elapsed().as_secs());
+    Ok(())
+}
+
+async fn release_images(playground: &Playground) -> anyhow::Result<()> {
+    let strategy = "{canary: {steps: [{setWeight: 50, pause: 60}], soakSeconds: 30}}";
+    for (run, image, phase) in
+        [(1, V2, Phase::Succeeded), (2, "registry.example.com/checkout:v3-e200", Phase::RolledBack)]
+    {
+        apply(playground, &rollout("checkout", &format!("targetClusters: [{EAST}, {WEST}]"), image, strategy)).await;
+        wait_for_end(playground, "checkout", run, phase).await?;
+        assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+    }
+    Ok(())
+}
+
+async fn release_manifests(playground: &Playground) -> anyhow::Result<()> {
+    for (run, value) in [(1, "good"), (2, "bad")] {
+        let mut objects = [config("settings", value), config(value, "")];
+        for object in &mut objects {
+            object["metadata"]["namespace"] = json!("shop");
+        }
+        let payload = format!("manifests: {}", json!(objects));
+        let strategy = "{canary: {steps: [{setWeight: 100}]}}";
+        apply(playground, &rollout_of("settings", &format!("targetClusters: [{EAST}]"), &payload, strategy)).await;
+        wait_for_end(playground, "settings", run, Phase::Succeeded).await?;
+    }
+    playground.plugin().ok(&["rollback", "settings", "--reason=test", "--wait=300"]).await?;
+    wait_for_end(playground, "settings", 2, Phase::RolledBack).await?;
+    let get = [
+        "get",
+        "-n=shop",
+        "configmap",
+        "settings",
+        "good",
+        "bad",
+        "--ignore-not-found",
+        "-o=jsonpath={.items[*].metadata.name} {.items[0].data.value}",
+    ];
+    assert_eq!(kubectl_on(playground, EAST, &get).await, "settings good good");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
+async fn good_release_succeeds_and_bad_one_rolls_back_under_overload() {
+    let dir = TestDir::new("overload").unwrap();
+    let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
+    let options = Options::new(dir.path(), 2, 3).named(&[EAST, WEST]).with_prometheus().with_manifests("shop", rules);
+    let playground = start_fleet(Options { isolation: Isolation::Machine, ..options }).await;
+    let overload = Overload::default();
+    let replicas = controllers::ids(&playground);
+    let agents = [EAST, WEST].map(|member| format!("{member}/agent"));
+    for text in [" ERROR ", "page not found", "recover"] {
+        let count = count_in_logs(&playground, &[&replicas[..], &agents].concat(), text);
+        assert_eq!(count, 0, "a first installation logged {text}");
+    }
+    Proxy::insert(&playground, playground.hub(), &replicas, &overload).await;
+    for (member, agent) in [EAST, WEST].into_iter().zip(agents.chunks(1)) {
+        Proxy::insert(&playground, playground.member(member).unwrap(), agent, &overload).await;
+    }
+    let earlier_elections = count_in_logs(&playground, &replicas, "became leader");
+
+    *overload.lock() = Some(StdRng::seed_from_u64(1));
+    let results = tokio::select! {
+        results = futures::future::join(release_images(&playground), release_manifests(&playground)) => results,
+        () = starve(&playground) => panic!("there are no controllers"),
+    };
+    assert_ne!(overload.lock().take(), Some(StdRng::seed_from_u64(1)), "no request used a proxy");
+    let elections = count_in_logs(&playground, &replicas, "became leader") - earlier_elections;
+    eprintln!("{elections} elections, {} Lease losses", count_in_logs(&playground, &agents, "lost the Lease;"));
+    assert!(matches!(results, (Ok(()), Ok(()))), "{results:?}");
+    assert_eq!(count_in_logs(&playground, &agents, "Rejected"), 0);
+    stop_fleet(playground).await;
+}
