@@ -57,7 +57,7 @@ impl Applier {
         Ok(Box::pin(limits::hold_responses(self.find_data(object, live))).await?.map(Retention::Data))
     }
 
-    /// Describes a volume claim that the deletion would cascade to. If the agent cannot tell, describes why, but only
+    /// Describes a volume claim that the deletion would cascade to. If the agent is in doubt, describes why, but only
     /// for a kind that may own data.
     async fn find_data(&self, object: &ObjectRef, live: &Value) -> Result<Option<String>, cluster::Error> {
         let mut claims = match self.list_claims(&object.namespace).await {

@@ -248,7 +248,7 @@ mod tests {
     use crds::{Fence, RolloutAssignmentStatus};
 
     use super::*;
-    use crate::apply::state_machine::{self};
+    use crate::apply::state_machine;
     use crate::cluster::assignment::fixtures::accepted;
     use crate::testing::objects;
 

@@ -61,7 +61,10 @@ impl Applier {
         } else {
             ctx.dry_runs.replacements.contains(object)
         };
-        let Some(live) = &is_replaced.then(|| ctx.live_objects.value(object)).flatten() else { return Ok(()) };
+        if !is_replaced {
+            return Ok(());
+        }
+        let Some(live) = &ctx.live_objects.value(object) else { return Ok(()) };
         if !ctx.desired.is_rollback {
             ctx.stored.state.extend_snapshot(&SavedObject::capture_whole(object, live));
             self.check_lease()?;

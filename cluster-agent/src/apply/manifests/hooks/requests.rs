@@ -123,10 +123,10 @@ impl Applier {
         let Some((object, kind, live)) = found.filter(|(object, _, live)| plan::may_delete(object, live)) else {
             return Ok(());
         };
-        self.check_fence(ctx.assignment).await?;
         if hook.settings.delete_policies.contains(&policy) {
             return self.delete_unless_retained(ctx.assignment, &object, &kind, &live).await.map(drop);
         }
+        self.check_fence(ctx.assignment).await?;
         let mut next = live.clone();
         if let Some((ttl, desired)) =
             next.pointer_mut(TTL_POINTER).zip(hook.target.manifest.unpack().pointer(TTL_POINTER))
