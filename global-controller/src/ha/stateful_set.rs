@@ -12,12 +12,13 @@ use kube::{Api, Client};
 use store::{EmbeddedStore, ReplicaConfig, Store};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::common::HUB_REQUEST_TIMEOUT;
 use crate::config::Config;
 use crate::config::stateful_set::pods;
 
 /// The leader's poll interval. Several polls fit into a pod's removal timeout.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Timeout of one request to the hub.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a pod waits for its removal. The chart's grace period is 60s, and the rest of the shutdown can take 21s.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(38);
 /// Poll interval of a pod that waits for its removal.
@@ -87,7 +88,7 @@ impl StatefulSet {
         loop {
             match self.desired_replicas().await {
                 Ok(desired) => return desired,
-                Err(_) if started_at.elapsed() < HUB_REQUEST_TIMEOUT => sleep(REMOVAL_POLL_INTERVAL).await,
+                Err(_) if started_at.elapsed() < REQUEST_TIMEOUT => sleep(REMOVAL_POLL_INTERVAL).await,
                 Err(error) => {
                     let error = format!("{error:#}");
                     tracing::warn!(error, "cannot determine whether this pod is being scaled down; assuming a restart");
@@ -110,7 +111,7 @@ impl StatefulSet {
     /// unchanged.
     async fn desired_replicas(&self) -> Result<Option<Vec<ReplicaConfig>>> {
         let error_context = || format!("failed to read the scale of StatefulSet '{}'", self.name);
-        let scale = timeout(HUB_REQUEST_TIMEOUT, self.api.get_scale(&self.name))
+        let scale = timeout(REQUEST_TIMEOUT, self.api.get_scale(&self.name))
             .await
             .with_context(error_context)?
             .with_context(error_context)?;
