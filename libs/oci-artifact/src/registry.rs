@@ -10,8 +10,8 @@ use oci_client::manifest::{
     IMAGE_CONFIG_MEDIA_TYPE, IMAGE_DOCKER_CONFIG_MEDIA_TYPE, IMAGE_MANIFEST_LIST_MEDIA_TYPE, IMAGE_MANIFEST_MEDIA_TYPE,
     OCI_IMAGE_INDEX_MEDIA_TYPE, OCI_IMAGE_MEDIA_TYPE,
 };
-use reqwest::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -36,6 +36,8 @@ const USER_AGENT: &str = concat!("clusterrollout/", env!("CARGO_PKG_VERSION"));
 const MAX_METADATA_BYTES: usize = 256 * 1024;
 /// Twice the size of the largest bundle, because a layer also has comments and other files.
 const MAX_LAYER_BYTES: usize = 8 * 1024 * 1024;
+/// The limit of Go's HTTP client, which most registry clients use.
+const MAX_REDIRECTS: usize = 10;
 /// How long a pull waits for a connection or for the next bytes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Enough for the largest layer at 140 KiB/s.
@@ -92,6 +94,7 @@ impl Registry {
             .map_err(|error| Error::request(&error))?
             // This also applies to redirects and to the token service.
             .https_only(!self.plain_http)
+            .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(IDLE_TIMEOUT)
             .read_timeout(read_timeout)
             .user_agent(USER_AGENT)
@@ -155,10 +158,8 @@ impl Session<'_> {
         for blob in blobs {
             let started = self.send(self.client.post(self.url("blobs/uploads/")).header(CONTENT_LENGTH, 0)).await?;
             check_status(&started, "repository")?;
-            let location =
-                started.headers().get(LOCATION).and_then(|path| started.url().join(path.to_str().ok()?).ok());
-            let location =
-                location.ok_or_else(|| Error::Request("the registry named no upload location".to_owned()))?;
+            let location = parse_location(&started)
+                .ok_or_else(|| Error::Request("the registry named no upload location".to_owned()))?;
             let request = self.client.put(location).query(&[("digest", sha256(&blob))]);
             check_status(
                 &self.send(request.header(CONTENT_TYPE, "application/octet-stream").body(blob)).await?,
@@ -174,18 +175,42 @@ impl Session<'_> {
         format!("{scheme}://{}/v2/{}/{path}", self.reference.resolve_registry(), self.reference.repository())
     }
 
-    /// Sends a request, and repeats it once if the registry asks for credentials. The target of a redirect may not ask.
+    /// Sends a request, and repeats it once if the registry asks for credentials. No other origin may ask.
     async fn send(&mut self, request: RequestBuilder) -> Result<Response, Error> {
-        let origin = self.client.get(self.url("")).build()?.url().origin();
+        let registry = parse_address(&self.url(""))?;
         let repetition = request.try_clone();
-        let response = self.authorize(request).send().await?;
+        let response = self.follow_redirects(self.authorize(request), &registry).await?;
         match repetition {
-            Some(request) if response.status() == StatusCode::UNAUTHORIZED && response.url().origin() == origin => {
+            Some(request)
+                if response.status() == StatusCode::UNAUTHORIZED && response.url().origin() == registry.origin() =>
+            {
                 self.authorization = self.authenticate(response).await?;
-                Ok(self.authorize(request).send().await?)
+                self.follow_redirects(self.authorize(request), &registry).await
             }
             _ => Ok(response),
         }
+    }
+
+    /// Sends a request and follows redirects. Only the origin of `trusted` receives the credentials.
+    ///
+    /// `reqwest` drops them for a redirect to another origin, but sends them again if that origin redirects to itself.
+    async fn follow_redirects(&self, request: RequestBuilder, trusted: &Url) -> Result<Response, Error> {
+        let mut request = request.build()?;
+        for _ in 0..=MAX_REDIRECTS {
+            if request.url().origin() != trusted.origin() {
+                request.headers_mut().remove(AUTHORIZATION);
+            }
+            let repetition = request.try_clone();
+            let response = self.client.execute(request).await?;
+            match (repetition, parse_location(&response)) {
+                (Some(repetition), Some(location)) if response.status().is_redirection() => {
+                    request = repetition;
+                    *request.url_mut() = location;
+                }
+                _ => return Ok(response),
+            }
+        }
+        Err(Error::Request("too many redirects".to_owned()))
     }
 
     fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
@@ -206,11 +231,20 @@ impl Session<'_> {
         let Some(realm) = bearer_parameter(&rejection, "realm") else { return Ok(Authorization::Basic) };
         let scope = format!("repository:{}:{}", self.reference.repository(), self.actions);
         let query = [("scope", Some(scope)), ("service", bearer_parameter(&rejection, "service"))];
-        let response = self.registry.with_credentials(self.client.get(realm).query(&query)).send().await?;
+        let request = self.registry.with_credentials(self.client.get(&realm).query(&query));
+        let response = self.follow_redirects(request, &parse_address(&realm)?).await?;
         let grant = serde_json::from_slice::<Grant>(&read_body(response, "token", MAX_METADATA_BYTES).await?).ok();
         let token = grant.and_then(|grant| grant.token.filter(|token| !token.is_empty()).or(grant.access_token));
         token.map(Authorization::Bearer).ok_or_else(|| Error::Request("the token service returned no token".to_owned()))
     }
+}
+
+fn parse_address(address: &str) -> Result<Url, Error> {
+    Url::parse(address).map_err(|error| Error::request(&error))
+}
+
+fn parse_location(response: &Response) -> Option<Url> {
+    response.url().join(response.headers().get(LOCATION)?.to_str().ok()?).ok()
 }
 
 fn bearer_parameter(response: &Response, name: &str) -> Option<String> {

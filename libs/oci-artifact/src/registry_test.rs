@@ -20,35 +20,44 @@ fn respond(request: &Request) -> Response {
     let header = |name: &str| request.headers().get(name).map_or("", |value| value.to_str().unwrap());
     let endless = || Body::from_stream(futures::stream::repeat(Ok::<_, std::convert::Infallible>(" ".repeat(4096))));
     let (uri, host) = (request.uri().to_string(), header("host"));
+    let other_origin = format!("http://{}/gateway", host.replace("127.0.0.1", "localhost"));
     match (&request.uri().path().split('/').skip(1).collect::<Vec<_>>()[..], header("authorization")) {
         (["token"], _) if uri.contains("endless-token") => endless().into_response(),
-        (["token"], "Basic dTpw") if uri.ends_with("%3Apull&service=test") => {
+        (["token"], "Basic dTpw") if uri.ends_with("%3Apull&service=test") || uri.contains("upload%3Apull%2Cpush") => {
             r#"{"access_token": "t"}"#.into_response()
         }
+        (["gateway"], "") => Redirect::temporary("/storage").into_response(),
         (["storage"], "") => LAYER.into_response(),
         (_, authorization) if authorization != "Bearer t" => {
             let challenge = format!(r#"Bearer realm="http://{host}/token",service="test""#);
             (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, challenge)], endless()).into_response()
         }
+        ([.., "uploads", ""], _) => (StatusCode::ACCEPTED, [(LOCATION, other_origin)]).into_response(),
         ([_, fault, endpoint, _], _) => match (fault.strip_suffix(endpoint), *endpoint) {
             (Some("endless-"), _) => endless().into_response(),
+            (Some("looping-"), _) => Redirect::temporary(&uri).into_response(),
             (Some("wrong-"), _) => "wrong".into_response(),
             (Some("missing-"), _) => (StatusCode::NOT_FOUND, endless()).into_response(),
             (_, "manifests") => manifest(FLUX_CONFIG, 1, LAYER.len()).into_response(),
-            _ => Redirect::temporary(&format!("http://{}/storage", host.replace("127.0.0.1", "localhost")))
-                .into_response(),
+            _ => Redirect::temporary(&other_origin).into_response(),
         },
         _ => StatusCode::BAD_REQUEST.into_response(),
     }
 }
 
-async fn pull(repository: &str, password: &str) -> Result<Vec<u8>, Error> {
+/// Starts a registry, and returns its settings and the URL of the repository.
+async fn start_registry(repository: &str, password: &str) -> (Registry, String) {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("oci://{}/{repository}", listener.local_addr().unwrap());
     let router = axum::Router::new().fallback(async |request: Request| respond(&request));
     tokio::spawn(axum::serve(listener, router).into_future());
     let registry = Registry { credentials: Some(("u".to_owned(), password.to_owned())), plain_http: true, ca: None };
+    (registry, url)
+}
+
+async fn pull(repository: &str, password: &str) -> Result<Vec<u8>, Error> {
+    let (registry, url) = start_registry(repository, password).await;
     registry.pull(&url, &sha256(manifest(FLUX_CONFIG, 1, LAYER.len()).as_bytes())).await
 }
 
@@ -59,11 +68,18 @@ async fn pull_gets_a_token_and_does_not_send_it_to_other_hosts() {
 }
 
 #[tokio::test]
+async fn push_sends_no_credentials_to_an_upload_location_on_another_host() {
+    let (registry, url) = start_registry("upload", "p").await;
+    registry.push(&url, LAYER.into()).await.unwrap();
+}
+
+#[tokio::test]
 async fn every_response_is_bounded_and_verified() {
     for (repository, expected) in [
         ("endless-token", "token exceeds"),
         ("endless-manifests", "artifact exceeds"),
         ("endless-blobs", "layer exceeds"),
+        ("looping-blobs", "too many redirects"),
         ("wrong-manifests", "digest mismatch"),
         ("wrong-blobs", "digest mismatch"),
         ("missing-manifests", "artifact not found"),
