@@ -31,6 +31,12 @@ pub const SUCCESS_RATE: &str = "success-rate";
 /// The name of the metric defined by `analysis.compare`.
 pub const SUCCESS_RATE_DROP: &str = "success-rate-drop";
 
+/// The name of the metric that counts restarts where no agent sees the pods.
+pub(crate) const CONTAINER_RESTARTS: &str = "container-restarts";
+
+/// The longest period in which restarts add up. A memory leak can take longer than a pause to repeat.
+const RESTART_WINDOW_SECONDS: u32 = 1800;
+
 /// The maximum number of metrics in an analysis, in addition to the success rate.
 pub const MAX_METRICS: usize = 16;
 
@@ -356,7 +362,7 @@ pub struct Metric {
     pub name: String,
     /// The queries and pass criteria.
     pub rule: Rule,
-    /// The workloads that a success rate measures instead of those of the payload.
+    /// The workloads that the metric measures instead of those of the payload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<MeasuredWorkload>,
     /// Where the metric is measured. Set only in a [`Gate`], because it depends on the defaults of the run.
@@ -463,6 +469,28 @@ impl Metric {
         let (good, total) = (good.clone(), total.clone());
         let rule = Rule::Drop { good, total, minimum: *minimum, min_requests: *min_requests, max_drop };
         Some(Self { name: SUCCESS_RATE_DROP.to_owned(), rule, ..self.clone() })
+    }
+
+    /// Returns the metric that fails at the third restart of a container, or `None` unless this metric is a success rate
+    /// with built-in queries (rule 28).
+    pub(crate) fn restart_metric(&self) -> Option<Self> {
+        let Rule::SuccessRate { total, .. } = &self.rule else { return None };
+        let query = conventions::restart_query(total, self.measured_from())?;
+        Some(Self {
+            name: format!("{}{CONTAINER_RESTARTS}", self.name.strip_suffix(SUCCESS_RATE)?),
+            rule: Rule::Values { query, condition: "value <= 2".parse().ok()? },
+            schedule: AnalysisSchedule {
+                failure_limit: Some(0),
+                max_pause_seconds: RESTART_WINDOW_SECONDS,
+                ..self.schedule
+            },
+            ..self.clone()
+        })
+    }
+
+    /// Returns which side runs the queries.
+    pub(crate) fn measured_from(&self) -> MeasuredFrom {
+        if self.source.name.is_some() { MeasuredFrom::Hub } else { MeasuredFrom::Member }
     }
 
     /// Returns whether this metric compares the success rate `rate` with the control group.

@@ -98,8 +98,9 @@ fn default_retries() -> u32 {
     2
 }
 
+/// A tenant gets half, and a tenant with 100 gated rollouts needs eight. Prometheus runs up to 20 queries at once.
 fn default_concurrency() -> usize {
-    8
+    16
 }
 
 /// Validates the section and returns its servers in order.
@@ -198,7 +199,7 @@ mod tests {
             headers: Headers::default(),
             timeout: Duration::from_secs(10),
             retries: 2,
-            max_concurrent: 8,
+            max_concurrent: 16,
             namespaces: BTreeSet::new(),
         };
         assert_eq!(sources, [expected]);

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention};
 use e2e::harness::TestDir;
 use global_controller::analysis::{EvalTimes, SourceQuery, Sources, run_queries};
-use rollout_core::{MEMBER_MARK, MemberPattern, Query, convention_queries, pod_name_pattern};
+use rollout_core::{MEMBER_MARK, MemberPattern, Query, Template, convention_queries, pod_name_pattern, restart_query};
 
 use super::common::{config, run_query, sources, values};
 use super::templates::{END, start_backfilled};
@@ -103,33 +103,58 @@ async fn rule_26_each_convention_counts_only_the_requests_of_the_workload() {
     assert_eq!(count_requests(&sources, MetricConvention::Prometheus, "StatefulSet", "new").await, "0 of 7");
 }
 
-/// Returns "GOOD of TOTAL". The queries must be batched with those of another cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_28_restarts_are_counted_with_and_without_kube_state_metrics() {
+    let mut text = String::new();
+    let restarts = "kube_pod_container_status_restarts_total";
+    let mut series = vec![
+        (restarts, "crashing-0".to_owned(), [0, 1, 2, 3]),
+        (restarts, "old-0".to_owned(), [9; 4]),
+        (restarts, "large-0".to_owned(), [0, 1, 2, 3]),
+    ];
+    series.extend((1..40).map(|index| (restarts, format!("large-{index}"), [0; 4])));
+    series.push(("http_requests_total", "crashing-0".to_owned(), [1, 2, 3, 4]));
+    series.push(("http_requests_total", "bare-0".to_owned(), [9, 7, 5, 3]));
+    for (name, pod, values) in series {
+        for (at, value) in (END - 90..).step_by(30).zip(values) {
+            writeln!(text, r#"{name}{{cluster="east",namespace="a",pod="{pod}"}} {value} {at}"#).unwrap();
+        }
+    }
+    let dir = TestDir::new("restarts").unwrap();
+    let prometheus = start_backfilled(&dir, &(text + "# EOF\n")).await;
+    let sources = sources(config(prometheus.url()));
+    let (_, total) = convention_queries(MetricConvention::Prometheus, MeasuredFrom::Hub);
+    let query = restart_query(&total, MeasuredFrom::Hub).unwrap();
+    for (name, expected) in [("crashing", "3"), ("bare", "3"), ("old", "0"), ("large", "0")] {
+        assert_eq!(count(&sources, &query, "StatefulSet", name).await, expected, "{name}");
+    }
+}
+
+/// Returns "GOOD of TOTAL".
 async fn count_requests(sources: &Sources, convention: MetricConvention, kind: &str, name: &str) -> String {
+    let (good, total) = convention_queries(convention, MeasuredFrom::Hub);
+    format!("{} of {}", count(sources, &good, kind, name).await, count(sources, &total, kind, name).await)
+}
+
+/// Returns the rounded value of a query, which must be batched with that of another cluster.
+async fn count(sources: &Sources, template: &Template, kind: &str, name: &str) -> String {
     let pods =
         pod_name_pattern(&MeasuredWorkload { kind: kind.into(), namespace: "a".into(), name: name.into() }).unwrap();
-    let mut counts = Vec::new();
-    for template in <[_; 2]>::from(convention_queries(convention, MeasuredFrom::Hub)) {
-        let text =
-            template.as_str().replace("{{namespace}}", "a").replace("{{window}}", "120s").replace("{{pods}}", &pods);
-        let queries = ["east", "west"].map(|cluster| Query {
-            text: text.replace("{{cluster}}", cluster),
-            member_pattern: Some(MemberPattern {
-                marked: text.replace("{{cluster}}", MEMBER_MARK),
-                value: cluster.into(),
-            }),
-            ..Query::default()
-        });
-        let single = values(&run_query(sources, &queries[0].text).await)[0];
-        // Without their own text, the queries succeed only as a batch.
-        let queries = queries.map(|query| Query { text: String::new(), ..query });
-        let times = EvalTimes::At(i64::try_from(END).unwrap() * 1000 + 250);
-        let batched = run_queries(
-            sources,
-            &queries.each_ref().map(|query| SourceQuery { source: "central", tenant: "", query, times }),
-        )
-        .await;
-        assert_eq!(values(&batched[0][0]), [single]);
-        counts.push(single.round().to_string());
-    }
-    counts.join(" of ")
+    let text = template.as_str().replace("{{namespace}}", "a").replace("{{window}}", "120s").replace("{{pods}}", &pods);
+    let queries = ["east", "west"].map(|cluster| Query {
+        text: text.replace("{{cluster}}", cluster),
+        member_pattern: Some(MemberPattern { marked: text.replace("{{cluster}}", MEMBER_MARK), value: cluster.into() }),
+        ..Query::default()
+    });
+    let single = values(&run_query(sources, &queries[0].text).await)[0];
+    // Without their own text, the queries succeed only as a batch.
+    let queries = queries.map(|query| Query { text: String::new(), ..query });
+    let times = EvalTimes::At(i64::try_from(END).unwrap() * 1000 + 250);
+    let batched = run_queries(
+        sources,
+        &queries.each_ref().map(|query| SourceQuery { source: "central", tenant: "", query, times }),
+    )
+    .await;
+    assert_eq!(values(&batched[0][0]), [single]);
+    single.round().to_string()
 }

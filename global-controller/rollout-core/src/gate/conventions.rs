@@ -55,23 +55,40 @@ pub(crate) const CONVENTIONS: [Convention; 5] = [
     },
 ];
 
-/// Returns the `good` and `total` queries of a convention. A member's own Prometheus has no `cluster` label.
+/// Returns the matchers that select a workload's pods. A member's own Prometheus has no `cluster` label.
+fn workload_matchers(from: MeasuredFrom) -> String {
+    let cluster = if from.is_hub() { r#"cluster="{{cluster}}","# } else { "" };
+    [cluster, r#"namespace="{{namespace}}",pod=~"{{pods}}""#].concat()
+}
+
+/// Returns the `good` and `total` queries of a convention.
 pub fn convention_queries(name: MetricConvention, from: MeasuredFrom) -> (Template, Template) {
     let convention = CONVENTIONS.iter().find(|convention| convention.name == name).unwrap_or(&CONVENTIONS[0]);
     let Convention { counter, total, good, .. } = convention;
     let total = total.replace("PROBES", PROBE_PATHS);
-    let cluster = if from.is_hub() { r#"cluster="{{cluster}}","# } else { "" };
-    let workload = r#"namespace="{{namespace}}",pod=~"{{pods}}""#;
+    let workload = workload_matchers(from);
     let window = "{{window}}";
     let count = |matchers: &str| {
-        let series = format!("{counter}{{{cluster}{workload},{matchers}}}");
+        let series = format!("{counter}{{{workload},{matchers}}}");
         // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
         // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
-        let scraped = format!("{counter}{{{cluster}{workload}}} offset {window}");
+        let scraped = format!("{counter}{{{workload}}} offset {window}");
         let new = format!("({series} unless {series} offset {window}) and on (pod) {scraped}");
         Template::builtin(&format!("sum(({new}) or increase({series}[{window}]))"))
     };
     (count(&format!("{total},{good}")), count(&total))
+}
+
+/// Returns the query for the restarts of the containers that a built-in `total` query measures, or `None` for any other
+/// query. The worst twentieth of the pods is ignored (rule 28).
+///
+/// Without kube-state-metrics, a restart still resets the request counter.
+pub fn restart_query(total: &Template, from: MeasuredFrom) -> Option<Template> {
+    let Convention { counter, .. } = CONVENTIONS.iter().find(|one| convention_queries(one.name, from).1 == *total)?;
+    let range = format!("{{{}}}[{{{{window}}}}]", workload_matchers(from));
+    let restarts = format!("max by (pod) (changes(kube_pod_container_status_restarts_total{range}))");
+    let resets = format!("max by (pod) (resets({counter}{range}))");
+    Some(Template::builtin(&format!("quantile(0.95, {restarts} or {resets})")))
 }
 
 /// Returns the series selector of a built-in query, which is the part that a reader can check, or any other query as is.

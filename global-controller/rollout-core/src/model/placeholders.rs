@@ -30,8 +30,10 @@ impl Run {
         if !metric.rule.any_template(Template::selects_workload) {
             return vec![None];
         }
-        let workloads =
-            if metric.workloads.is_empty() { list_workloads(&self.payload) } else { metric.workloads.clone() };
+        if !metric.workloads.is_empty() {
+            return metric.workloads.iter().cloned().map(Some).collect();
+        }
+        let workloads = list_workloads(&self.payload);
         let limit = if metric.rule.counts_requests() { MAX_WORKLOADS } else { 1 };
         if (1..=limit).contains(&workloads.len()) { workloads.into_iter().map(Some).collect() } else { vec![None] }
     }

@@ -409,7 +409,13 @@ impl Run {
     /// Builds the gate that `pipeline` specifies for one of the run's stages.
     pub(crate) fn build_gate(&self, pipeline: &Pipeline, index: usize) -> Option<Gate> {
         let analysis = pipeline.analysis_of(self.stage_at(index).measured_as());
-        Gate::of_analysis(analysis.unwrap_or(&Analysis::default()), self.gating.defaults.as_ref())
+        let mut gate = Gate::of_analysis(analysis.unwrap_or(&Analysis::default()), self.gating.defaults.as_ref())?;
+        // The hub's agent cannot see the pods, so Prometheus counts their restarts.
+        if self.payload.is_on_hub() {
+            let restarts: Vec<_> = gate.metrics.iter().filter_map(crate::Metric::restart_metric).collect();
+            gate.metrics.extend(restarts);
+        }
+        Some(gate)
     }
 
     /// Returns whether the analysis of the current stage asks for plain timers.

@@ -1,6 +1,6 @@
 //! Measures the version that members run now, so that `plan` can show a gate that would fail it or would be blind.
 
-use crds::{MeasuredFrom, MetricConvention, Verdict};
+use crds::{MetricConvention, Verdict};
 
 use crate::analysis::preflight::WINDOW_SECONDS;
 use crate::analysis::request::RequestPurpose;
@@ -106,9 +106,8 @@ impl RunningVersion<'_> {
 /// Returns a success rate with the queries of each convention. Empty for other metrics.
 fn with_each_convention(metric: &Metric) -> Vec<(MetricConvention, Metric)> {
     let Rule::SuccessRate { minimum, min_requests, .. } = metric.rule else { return Vec::new() };
-    let from = if metric.source.name.is_some() { MeasuredFrom::Hub } else { MeasuredFrom::Member };
     let alternatives = CONVENTIONS.iter().map(|convention| {
-        let (good, total) = convention_queries(convention.name, from);
+        let (good, total) = convention_queries(convention.name, metric.measured_from());
         let rule = Rule::SuccessRate { good, total, minimum, min_requests };
         (convention.name, Metric { name: format!("{}:{:?}", metric.name, convention.name), rule, ..metric.clone() })
     });

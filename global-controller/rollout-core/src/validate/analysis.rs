@@ -7,6 +7,7 @@ use std::str::FromStr;
 use super::Problems;
 use super::checks::check_provider;
 use crate::common::format;
+use crate::gate::CONTAINER_RESTARTS;
 use crate::gate::comparison::COMPARISON_REQUIREMENT;
 use crate::gate::template::find_variable;
 use crate::model::placeholders::MAX_WORKLOADS;
@@ -28,7 +29,7 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
     let (source, address) =
         prometheus.as_ref().map_or((None, None), |prometheus| check_prometheus(path, prometheus, problems));
     problems.check_count(&format!("{path}.metrics"), metrics.len(), 0..=MAX_METRICS, "must have at most 16 metrics");
-    let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP]);
+    let mut names = BTreeSet::from([SUCCESS_RATE, SUCCESS_RATE_DROP, CONTAINER_RESTARTS]);
     names.retain(|_| success_rate.is_some() || compare.is_some());
     let mut parsed = Vec::new();
     let schedule = check_schedule(path, analysis, problems);
