@@ -135,8 +135,11 @@ fn message(workload: &Workload, healthy: bool) -> String {
         ),
         Strategy::Rolling | Strategy::OnDelete => format!("{updated} of {desired} pods updated, {available} available"),
     };
-    let old = total - desired.max(updated);
-    let old = if old > 0 { format!(", counting {old} old") } else { String::new() };
+    let old = match total - desired.max(updated) {
+        ..=0 => String::new(),
+        1 => ", 1 old pod remains".to_owned(),
+        count => format!(", {count} old pods remain"),
+    };
     let cause = primary_cause(workload).filter(|_| !healthy);
     let cause = cause.map_or_else(String::new, |cause| format!("; {cause}"));
     format!("{counts}{old}{excluded}{cause}")
@@ -178,7 +181,7 @@ mod tests {
                     "an old pod is left",
                     &[("  replicas: 3\n  updated", "  replicas: 4\n  updated")],
                     false,
-                    "3 of 3 pods updated, 3 available, counting 1 old",
+                    "3 of 3 pods updated, 3 available, 1 old pod remains",
                 ),
                 (
                     "stuck",

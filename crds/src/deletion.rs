@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::ObjectRef;
 
-/// With the value `true`, permits a deletion that may delete volume claims.
+/// With the value `true`, permits a deletion that may delete volume claims, snapshots or buckets.
 pub const ALLOW_DATA_LOSS_ANNOTATION: &str = "rollout.example.com/allow-data-loss";
 /// With the value `enabled`, permits deleting and recreating an object to change an immutable field.
 pub const FORCE_ANNOTATION: &str = "rollout.example.com/force";
@@ -28,8 +28,19 @@ const PROTECTED_KINDS: [(&str, &str); 5] = [
     ("", "Secret"),
 ];
 
-/// API groups, with their subgroups, whose kinds have no volumes: Kubernetes itself, routing, scaling and certificates.
-const STATELESS_GROUPS: [&str; 9] = [
+/// Kinds whose deletion can delete data in a storage system, as (group, kind).
+const DATA_KINDS: [(&str, &str); 6] = [
+    ("snapshot.storage.k8s.io", "VolumeSnapshot"),
+    ("snapshot.storage.k8s.io", "VolumeSnapshotContent"),
+    ("groupsnapshot.storage.k8s.io", "VolumeGroupSnapshot"),
+    ("groupsnapshot.storage.k8s.io", "VolumeGroupSnapshotContent"),
+    ("objectstorage.k8s.io", "Bucket"),
+    ("objectstorage.k8s.io", "BucketClaim"),
+];
+
+/// API groups, with their subgroups, whose kinds own no claims: Kubernetes itself, routing, scaling, certificates,
+/// admission policies and Flux sources.
+const STATELESS_GROUPS: [&str; 12] = [
     "k8s.io",
     "istio.io",
     "linkerd.io",
@@ -39,6 +50,21 @@ const STATELESS_GROUPS: [&str; 9] = [
     "elbv2.k8s.aws",
     "keda.sh",
     "cert-manager.io",
+    "kyverno.io",
+    "gatekeeper.sh",
+    "source.toolkit.fluxcd.io",
+];
+
+/// The endings of kinds that are only configuration, in any API group.
+const STATELESS_KIND_SUFFIXES: [&str; 8] = [
+    "Route",
+    "Ingress",
+    "NetworkPolicy",
+    "ServiceMonitor",
+    "PodMonitor",
+    "PrometheusRule",
+    "GrafanaDashboard",
+    "ExternalSecret",
 ];
 
 /// Why an object must not be deleted. It displays as a clause, such as "its kind is never deleted".
@@ -48,7 +74,7 @@ pub enum Retention {
     ProtectedKind,
     /// The object has the keep annotation with this key.
     Kept(&'static str),
-    /// Deleting the object would or could delete a volume claim, with this evidence.
+    /// Deleting the object would or could delete data, with this evidence.
     Data(String),
 }
 
@@ -60,6 +86,9 @@ impl Retention {
         }
         if let Some((key, _)) = KEEP_ANNOTATIONS.iter().find(|(key, value)| has_option(content, key, value)) {
             return Some(Self::Kept(key));
+        }
+        if DATA_KINDS.contains(&(object.group(), object.kind.as_str())) && !allows_data_loss(content) {
+            return Some(Self::Data("its kind holds data".to_owned()));
         }
         let spec = &content["spec"];
         let deletes_claims = spec["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete"
@@ -100,6 +129,9 @@ pub fn is_protected_kind(object: &ObjectRef) -> bool {
 
 /// Returns true for a `StatefulSet`, and for a kind that an operator may back with volumes.
 pub fn may_own_data(object: &ObjectRef) -> bool {
+    if STATELESS_KIND_SUFFIXES.iter().any(|suffix| object.kind.ends_with(suffix)) {
+        return false;
+    }
     let group = object.group();
     let is_in = |parent: &&str| group.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     object.kind == "StatefulSet" || (group.contains('.') && !STATELESS_GROUPS.iter().any(is_in))
@@ -139,6 +171,23 @@ mod tests {
             let object = ObjectRef { api_version: "v1".into(), kind: kind.into(), ..ObjectRef::default() };
             let content = json!({"metadata": {"annotations": {key: value, ALLOW_DATA_LOSS_ANNOTATION: "true"}}});
             assert_eq!(Retention::of(&object, &content).is_some(), is_retained, "{kind} {key}: {value}");
+        }
+    }
+
+    #[test]
+    fn rule_20_snapshots_and_buckets_are_retained_unless_data_loss_is_allowed() {
+        let allowed = json!({"metadata": {"annotations": {ALLOW_DATA_LOSS_ANNOTATION: "true"}}});
+        for (api_version, kind, is_retained) in [
+            ("snapshot.storage.k8s.io/v1", "VolumeSnapshot", true),
+            ("snapshot.storage.k8s.io/v1", "VolumeSnapshotContent", true),
+            ("snapshot.storage.k8s.io/v1", "VolumeSnapshotClass", false),
+            ("groupsnapshot.storage.k8s.io/v1beta1", "VolumeGroupSnapshot", true),
+            ("objectstorage.k8s.io/v1alpha1", "BucketClaim", true),
+            ("source.toolkit.fluxcd.io/v1", "Bucket", false),
+        ] {
+            let object = ObjectRef { api_version: api_version.into(), kind: kind.into(), ..ObjectRef::default() };
+            assert_eq!(Retention::of(&object, &json!({})).is_some(), is_retained, "{kind}");
+            assert_eq!(Retention::of(&object, &allowed), None, "{kind}");
         }
     }
 }

@@ -19,6 +19,8 @@ use crate::cluster::{self, limits, objects};
 
 /// The maximum number of owners to read for one deletion. Each costs a request.
 const MAX_OWNERS: usize = 200;
+/// The usual spec fields in which a custom resource requests volumes from its operator.
+const STORAGE_FIELDS: [&str; 5] = ["volume", "storage", "persistence", "volumeClaimTemplate", "volumeClaimTemplates"];
 
 /// The direct or indirect owners of a volume claim that remain to be followed.
 #[derive(serde::Serialize)]
@@ -66,18 +68,14 @@ impl Applier {
             }
             claims => claims?,
         };
-        // An operator can delete claims in its finalizer, and Argo CD and Flux do so in any namespace.
-        let deploys = object.deploys_other_objects() && object.group() != "source.toolkit.fluxcd.io";
-        let finalizer = live["metadata"]["finalizers"][0].as_str().filter(|_| deploys || !claims.is_empty());
-        let mut doubt = finalizer.map(|finalizer| format!("its finalizer {finalizer} may delete volume claims"));
+        let mut doubt = describe_untracked_data(object, live, &claims);
         // Each owner is followed once, for its newest claim.
         claims.sort_by(|one, other| other.created_at.cmp(&one.created_at));
         let exists_since = Time::deserialize(&live["metadata"]["creationTimestamp"]).ok();
         let mut seen = BTreeSet::new();
         for ClaimOwners { namespace, claim, created_at, mut owners } in claims {
             while let Some(owner) = owners.pop() {
-                // The claim of a pod is an ephemeral volume.
-                if (owner.api_version == "v1" && owner.kind == "Pod") || !seen.insert(owner.uid.clone()) {
+                if is_ephemeral_volume(&claim, &owner) || !seen.insert(owner.uid.clone()) {
                     continue;
                 }
                 if owner.uid == uid(live) {
@@ -127,10 +125,60 @@ impl Applier {
             object.namespace.clear();
         }
         let live = match limits::hold_responses(objects::read(&self.client, &object, &kind)).await {
-            Err(error) if error.is_forbidden() => return Ok(None),
+            // A neighbor's broken conversion webhook must not block every deletion.
+            Err(error) if error.is_forbidden() || error.webhook_failure().is_some() => return Ok(None),
             live => live?,
         };
         let owners = live.and_then(|live| ObjectMeta::deserialize(&live["metadata"]).ok()?.owner_references);
         Ok(Some(owners.unwrap_or_default()))
+    }
+}
+
+/// Describes how an operator could delete data to which no owner reference leads.
+fn describe_untracked_data(object: &ObjectRef, live: &Value, claims: &[ClaimOwners]) -> Option<String> {
+    if let Some(finalizer) = live["metadata"]["finalizers"][0].as_str() {
+        return Some(format!("its finalizer {finalizer} may delete data"));
+    }
+    if object.kind == "StatefulSet" {
+        return None;
+    }
+    let field = STORAGE_FIELDS.iter().find(|field| live["spec"].get(field).is_some())?;
+    let claim = &claims.iter().find(|claim| claim.owners.is_empty())?.claim;
+    Some(format!("it has spec.{field}, and its operator may delete claims without an owner, such as {claim}"))
+}
+
+/// Returns true for the claim of a generic ephemeral volume, which Kubernetes names `POD-VOLUME`.
+fn is_ephemeral_volume(claim: &str, owner: &OwnerReference) -> bool {
+    owner.api_version == "v1" && owner.kind == "Pod" && claim.starts_with(&format!("{}-", owner.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::objects::object_ref;
+
+    #[test]
+    fn rule_20_finalizers_and_claims_without_an_owner_raise_doubt() {
+        let unowned = [ClaimOwners { namespace: "a".into(), claim: "data".into(), created_at: None, owners: vec![] }];
+        for (kind, live, claims, is_doubted) in [
+            ("Topic", json!({"metadata": {"finalizers": ["example.com/topic"]}}), &[][..], true),
+            ("Database", json!({"spec": {"volume": {}}}), &unowned, true),
+            ("Database", json!({"spec": {"volume": {}}}), &[], false),
+            ("Mapping", json!({"spec": {"host": "a"}}), &unowned, false),
+            ("StatefulSet", json!({"spec": {"volumeClaimTemplates": []}}), &unowned, false),
+        ] {
+            let object = object_ref("example.com/v1", kind, "a", "orders");
+            assert_eq!(describe_untracked_data(&object, &live, claims).is_some(), is_doubted, "{kind} {live}");
+        }
+    }
+
+    #[test]
+    fn rule_20_claim_of_a_pod_is_data_unless_it_is_an_ephemeral_volume() {
+        let pod =
+            OwnerReference { api_version: "v1".into(), kind: "Pod".into(), name: "db-0".into(), ..Default::default() };
+        assert!(is_ephemeral_volume("db-0-scratch", &pod));
+        assert!(!is_ephemeral_volume("data-db-0", &pod));
     }
 }

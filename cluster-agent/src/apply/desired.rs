@@ -5,7 +5,7 @@ pub(super) mod normalize;
 pub(super) mod order;
 pub(super) mod preserve;
 
-use crds::{Hook, Intent, Manifest, ObjectRef, Substitution, short_sha256};
+use crds::{Hook, HookDeletePolicy, Intent, Manifest, ObjectRef, Substitution, short_sha256};
 use serde_json::Value;
 
 use super::errors::Rejection;
@@ -43,6 +43,19 @@ pub struct DesiredHook {
     pub target: DesiredObject,
     /// When the hook runs and is deleted.
     pub settings: Hook,
+}
+
+impl DesiredHook {
+    /// Returns true if the object outlives its event, so that workloads may read it.
+    pub fn is_lasting(&self) -> bool {
+        !runs_to_completion(&self.target.object)
+            && !self.settings.delete_policies.contains(&HookDeletePolicy::Succeeded)
+    }
+}
+
+/// Returns true for a Job or Pod. A hook of any other kind has succeeded once its object exists.
+pub fn runs_to_completion(object: &ObjectRef) -> bool {
+    matches!((object.group(), object.kind.as_str()), ("batch", "Job") | ("", "Pod"))
 }
 
 impl DesiredObjects {

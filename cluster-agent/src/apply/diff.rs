@@ -4,11 +4,11 @@ pub(super) mod completed_jobs;
 
 use std::collections::BTreeMap;
 
-use crds::deletion::may_own_data;
+use crds::deletion::{Retention, may_own_data};
 use crds::{Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObservation};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::desired::{DesiredObject, DesiredObjects};
+use super::desired::{DesiredObject, DesiredObjects, preserve};
 use super::field_set::{FieldSet, owner_of};
 use super::snapshot::{ManifestState, SavedObject, id};
 use crate::apply::contention::{MAX_REVERTS, WINDOW};
@@ -68,6 +68,20 @@ impl ManifestDiff<'_> {
         let mut objects: Vec<&ObjectRef> = self.desired.objects.iter().map(|target| &target.object).collect();
         objects.extend(&self.desired.to_prune);
         objects.into_iter().map(|object| self.capture_object(object)).collect()
+    }
+
+    /// Returns the snapshot ID of the current state.
+    ///
+    /// It covers the lasting hook objects. After a revision that changed only those, the next run would otherwise reuse
+    /// the snapshot from before that revision.
+    pub fn live_hash(&self) -> String {
+        let mut objects = self.capture_current();
+        for hook in self.desired.hooks.iter().filter(|hook| hook.is_lasting()) {
+            let DesiredObject { object, manifest, .. } = &hook.target;
+            let set = FieldSet::content_of(&manifest.unpack());
+            objects.push(SavedObject::capture(object, self.live_objects.value(object).as_ref(), set, false));
+        }
+        id(&objects)
     }
 
     /// Like [`Self::capture_current`], but also captures the fields that the apply would change indirectly, through
@@ -202,10 +216,32 @@ impl ManifestDiff<'_> {
         };
         let mut not_ready_objects: Vec<(bool, String)> = self.desired.objects.iter().filter_map(not_ready).collect();
         not_ready_objects.sort_by_key(|(is_failed, _)| !is_failed);
-        let retained = self.find_running_retained().map(|object| {
-            format!("{object} was retained and still runs the rejected revision; save its data, then delete it or scale it to zero")
-        });
-        retained.into_iter().chain(not_ready_objects.into_iter().map(|(_, text)| text)).collect()
+        not_ready_objects.into_iter().map(|(_, text)| text).collect()
+    }
+
+    /// Describes a CRD that still needs the conversion webhook of the rejected revision, and the remedy.
+    fn describe_kept_conversion(&self) -> Option<String> {
+        let snapshot = self.state.snapshot(&self.desired.hash)?;
+        snapshot.objects.iter().filter(|saved| saved.object.kind == "CustomResourceDefinition").find_map(|saved| {
+            let object = &saved.object;
+            let live = self.live_objects.value(object)?;
+            let version = preserve::find_added_webhook_version(&saved.fields.as_ref()?.unpack(), &live)?;
+            Some(format!(
+                "{object} keeps version {version}, which needs the rejected revision's conversion webhook; roll out a revision that serves the webhook, or migrate the stored objects and remove the version"
+            ))
+        })
+    }
+
+    /// Describes a retained object that still runs the rejected revision, and the remedy.
+    fn describe_running_retained(&self) -> Option<String> {
+        let object = self.find_running_retained()?;
+        let live = self.live_objects.value(object)?;
+        let remedy = if Retention::of_scaling(&live, &json!({"spec": {"replicas": 0}})).is_some() {
+            "set persistentVolumeClaimRetentionPolicy.whenScaled to Retain to keep its data, then scale it to zero"
+        } else {
+            "save its data, then delete it or scale it to zero"
+        };
+        Some(format!("{object} was retained and still runs the rejected revision; {remedy}"))
     }
 
     /// Returns an object that the rejected revision added, that the rollback could not delete, and that may run pods.
@@ -228,9 +264,9 @@ impl ManifestDiff<'_> {
         serving.peek().is_some() && serving.all(|target| replicas(target) == Some(0))
     }
 
-    fn health_message(&self, ready: usize, unchecked: usize) -> String {
-        let (targets, not_ready_objects) = (&self.desired.objects, self.not_ready_messages());
-        let omitted = not_ready_objects.len().saturating_sub(MAX_LISTED);
+    fn health_message(&self, ready: usize, unchecked: usize, problems: &[String], retained: Option<String>) -> String {
+        let targets = &self.desired.objects;
+        let omitted = problems.len().saturating_sub(MAX_LISTED);
         let mut parts = vec![match targets.len() {
             0 if self.state.snapshot(&self.desired.hash).is_some() => {
                 "no objects existed before the rollout".to_owned()
@@ -243,16 +279,15 @@ impl ManifestDiff<'_> {
             parts.push(format!("{unchecked} applied without a health check"));
         }
         parts.retain(|part| !part.is_empty());
-        parts.extend(not_ready_objects.into_iter().take(MAX_LISTED));
+        parts.extend(problems.iter().take(MAX_LISTED).cloned());
         if omitted > 0 {
             parts.push(format!("and {omitted} more"));
         }
-        parts.extend(self.describe_retained());
+        parts.extend(retained);
         parts.join("; ")
     }
 
     fn describe_retained(&self) -> Option<String> {
-        let targets = &self.desired.objects;
         let mut parts = Vec::new();
         let retained = self.state.retained.iter().filter(|object| self.live_objects.get(object).is_some());
         let names: Vec<String> = retained.map(ToString::to_string).collect();
@@ -260,17 +295,19 @@ impl ManifestDiff<'_> {
             parts.push(format!("not pruned: {}", names.join(", ")));
         }
         if let Some(snapshot) = self.state.snapshot(&self.desired.hash) {
-            let existed = snapshot.objects.iter().filter(|saved| saved.fields.is_some()).map(|saved| &saved.object);
-            let excluded = existed.filter(|object| !targets.iter().any(|target| target.object.is_same(object)));
-            parts.extend(excluded.take(MAX_LISTED).map(|object| format!("not restored: {object}")));
-            let widened = targets.iter().filter(|target| !target.is_field_patch).filter(|target| {
-                let saved = self.state.saved(&target.object).and_then(|saved| saved.fields.as_ref());
-                saved != target.fields.as_ref().map(|(_, values)| values)
+            let targets: BTreeMap<_, _> = self.desired.objects.iter().map(|target| (&target.object, target)).collect();
+            let existed = snapshot.objects.iter().filter(|saved| saved.fields.is_some());
+            let excluded = existed.clone().filter(|saved| !targets.contains_key(&saved.object));
+            parts.extend(excluded.take(MAX_LISTED).map(|saved| format!("not restored: {}", saved.object)));
+            let widened = existed.filter(|saved| {
+                targets.get(&saved.object).is_some_and(|target| {
+                    !target.is_field_patch && saved.fields.as_ref() != target.fields.as_ref().map(|(_, values)| values)
+                })
             });
             parts.extend(
                 widened
                     .take(MAX_LISTED)
-                    .map(|target| format!("{} keeps its newer fields, which may hold data", target.object)),
+                    .map(|saved| format!("{} keeps its newer fields, which may hold data", saved.object)),
             );
         }
         (!parts.is_empty()).then(|| truncate_message(&parts.join("; ")))
@@ -294,7 +331,7 @@ impl LiveState for ManifestDiff<'_> {
     }
 
     fn has_hash(&self, hash: &str) -> bool {
-        id(&self.capture_current()) == hash
+        self.live_hash() == hash
     }
 
     fn has_started_apply(&self) -> bool {
@@ -315,7 +352,10 @@ impl LiveState for ManifestDiff<'_> {
         let is_healthy_or_held = |(target, live): (&DesiredObject, Option<&LiveObject>)| {
             is_healthy((target, live)) || live.is_some_and(|live| matches!(live.readiness, Readiness::Held(_)))
         };
-        let runs_rejected = self.find_running_retained().is_some();
+        let leftover = self.describe_kept_conversion().or_else(|| self.describe_running_retained());
+        let runs_rejected = leftover.is_some();
+        let problems: Vec<String> = leftover.into_iter().chain(self.not_ready_messages()).collect();
+        let retained = self.describe_retained();
         let healthy = !runs_rejected && live_objects().all(is_healthy);
         // A Job that was deleted after completing counts as ready.
         let is_completed_job = |target: &DesiredObject, live: Option<&LiveObject>| {
@@ -337,8 +377,8 @@ impl LiveState for ManifestDiff<'_> {
                 && live_objects().any(|(_, live)| live.is_some())
                 && live_objects().all(|(target, live)| live.is_some() || target.object.group().is_empty()),
             partial: healthy && live_objects().any(|(_, live)| live.is_some_and(|live| live.is_partial)),
-            retained: self
-                .describe_retained()
+            retained: retained
+                .clone()
                 .map(|message| Box::new(RetainedObjects { message, runs_rejected_revision: runs_rejected })),
             outdated_pods: live_objects()
                 .filter(|(target, live)| target.object.group() == "apps" && !has_readiness(*live, &Readiness::Ready))
@@ -352,14 +392,14 @@ impl LiveState for ManifestDiff<'_> {
                         .any(|(object, live)| live.is_none() && object.is_same(&applied.object) && !object.is_secret())
                 }),
             unchecked: to_i32(unchecked),
-            snapshot: is_observing.then(|| id(&self.capture_current())),
+            snapshot: is_observing.then(|| self.live_hash()),
             ..WorkloadObservation::default()
         };
         Health {
             observation,
-            message: self.health_message(ready, unchecked),
+            message: self.health_message(ready, unchecked, &problems, retained),
             awaits_pod_deletion: !healthy && !runs_rejected && live_objects().all(is_healthy_or_held),
-            cause: self.not_ready_messages().into_iter().next().filter(|_| !healthy),
+            cause: problems.into_iter().next().filter(|_| !healthy),
         }
     }
 

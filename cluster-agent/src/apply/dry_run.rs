@@ -11,7 +11,7 @@ use crds::{ObjectRef, OnDrift};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
-use super::desired::DesiredObject;
+use super::desired::{DesiredObject, preserve};
 use super::errors::{Rejection, rejections};
 use super::field_set::path::FieldPath;
 use super::field_set::{Baseline, FieldSet, managed_entries};
@@ -114,9 +114,7 @@ impl Applier {
         ctx: &SyncContext<'_>,
         target: &DesiredObject,
     ) -> Result<DryRunResult, Error> {
-        let live_bytes = ctx.live_objects.get(&target.object).map_or(0, |live| live.value.json_len());
-        let bytes = u32::try_from(target.manifest.json_len() + live_bytes).unwrap_or(u32::MAX);
-        let _permit = capacity.acquire_many(bytes.min(MAX_CONCURRENT_BYTES)).await;
+        let _permit = capacity.acquire_many(dry_run_bytes(ctx, target)).await;
         limits::hold_packed(self.dry_run_object(ctx, target)).await
     }
 
@@ -149,7 +147,7 @@ impl Applier {
         }
         let live = ctx.live_objects.value(object);
         if object.kind == "StatefulSet"
-            && let Some(reason) = live.as_ref().and_then(|live| Retention::of_scaling(live, &target.manifest.unpack()))
+            && let Some(reason) = live.as_ref().and_then(|live| preserve::find_lost_claims(target, live))
         {
             return Ok(DryRunResult { rejected: Some(format!("{object}: {reason}")), ..DryRunResult::default() });
         }
@@ -288,7 +286,12 @@ impl Applier {
     ) -> Result<DryRunResult, Error> {
         let rejection = rejections::rejection_message(&target.object, error).unwrap_or_default();
         let rejected = match self.check_replacement(&target.object, live).await {
-            Ok(()) if allows_replacement(&target.manifest.unpack()) => None,
+            Ok(()) if allows_replacement(&target.manifest.unpack()) => {
+                let retention = Retention::of(&target.object, &target.manifest.unpack());
+                retention.map(|reason| {
+                    format!("{rejection}; a rollback could not replace the new object, because {reason}. Make that change in a later revision")
+                })
+            }
             Ok(()) => Some(format!(
                 "{rejection}; to replace the object, annotate its manifest with {FORCE_ANNOTATION}: enabled"
             )),
@@ -297,6 +300,12 @@ impl Applier {
         };
         Ok(DryRunResult { is_replaced: rejected.is_none(), rejected, ..DryRunResult::default() })
     }
+}
+
+/// Returns the share of [`MAX_CONCURRENT_BYTES`] that the dry run of an object takes.
+fn dry_run_bytes(ctx: &SyncContext<'_>, target: &DesiredObject) -> u32 {
+    let live_bytes = ctx.live_objects.get(&target.object).map_or(0, |live| live.value.json_len());
+    u32::try_from(target.manifest.json_len() + live_bytes).unwrap_or(u32::MAX).min(MAX_CONCURRENT_BYTES)
 }
 
 /// Adds the stale fields to the predicted object's managed fields, so that the snapshot captures them for rollback.

@@ -35,9 +35,12 @@ pub enum Error {
     /// An object was modified concurrently during every apply attempt. Holds the object's display name.
     #[error("{0} was modified concurrently while the agent was updating it; retrying")]
     ObjectChanged(String),
-    /// The bundle could not be fetched from the hub or stored. Holds the reason.
+    /// The bundle could not be fetched from the hub. Holds the reason.
     #[error("failed to fetch the manifests of this revision; retrying: {0}")]
     Bundle(String),
+    /// The bundle could not be stored in the member.
+    #[error("failed to fetch the manifests of this revision; retrying")]
+    BundleWrite(#[source] cluster::Error),
     /// The stored bundle was incomplete and has been deleted.
     #[error("the stored manifests are damaged; fetching them again")]
     BundleDamaged,
@@ -60,7 +63,7 @@ impl Error {
     pub(crate) fn is_persistent(&self) -> bool {
         match self {
             Self::Cluster(error) | Self::Object { source: error, .. } => error.may_persist(),
-            Self::Bundle(_) => true,
+            Self::Bundle(_) | Self::BundleWrite(_) => true,
             _ => false,
         }
     }
@@ -69,6 +72,7 @@ impl Error {
     pub(super) fn is_overload(&self) -> bool {
         match self {
             Self::Cluster(error) | Self::Object { source: error, .. } => error.is_overload(),
+            Self::BundleWrite(error) => error.is_overload() || error.is_conflict(),
             Self::Bundle(_) => true,
             _ => false,
         }
@@ -96,7 +100,9 @@ impl Error {
     pub(crate) fn as_str(&self) -> &'static str {
         match self {
             _ if self.is_conflict() => "conflict",
-            Self::Cluster(_) | Self::Object { .. } | Self::Bundle(_) | Self::BundleDamaged => "error",
+            Self::Cluster(_) | Self::Object { .. } | Self::Bundle(_) | Self::BundleWrite(_) | Self::BundleDamaged => {
+                "error"
+            }
             Self::Rejected(_) | Self::NotAllowed(_) => "rejected",
             Self::AssignmentChanged(_) => "assignment_changed",
             Self::ObjectChanged(_) => "object_changed",
@@ -237,7 +243,7 @@ pub(super) fn should_report(assignment: &Assignment, error: &Error) -> bool {
     let is_transient = match error {
         Error::Cluster(_) | Error::Object { .. } => error.is_conflict(),
         Error::BundleDamaged | Error::ObjectChanged(_) => true,
-        Error::Bundle(_) | Error::NotAllowed(_) => false,
+        Error::Bundle(_) | Error::BundleWrite(_) | Error::NotAllowed(_) => false,
         Error::LeaseNotHeld | Error::Superseded(_) | Error::Rejected(_) | Error::AssignmentChanged(_) => return false,
     };
     applies && (!is_transient || assignment.reported_outcome().is_none() || assignment.is_overdue)
@@ -342,6 +348,9 @@ mod tests {
             assert_eq!(error.assess(&healthy, None).workload.unwrap().pod_state, Some(PodState::Disrupted));
         }
         assert_eq!(failed(500).assess(&observe, None).outcome, ReportOutcome::Rejected);
+        for (code, outcome) in [(403, ReportOutcome::Rejected), (429, ReportOutcome::Progressing)] {
+            assert_eq!(Error::BundleWrite(cluster::api_error(code, "")).assess(&observe, None).outcome, outcome);
+        }
     }
 
     #[test]

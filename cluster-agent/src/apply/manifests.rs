@@ -114,6 +114,7 @@ impl Applier {
         if let Some(rejection) = rejection {
             return Err(rejection);
         }
+        hooks::rollback::track_added_hooks(&mut stored.state, assignment, &live_objects);
         let mut desired = desired_state(assignment, &stored.state, &self.state_store.location(rollout))?;
         desired.exclude_taken_over(&stored.state, |object| {
             self.belongs_to_other_rollout(assignment, object, live_objects.value(object).as_ref())

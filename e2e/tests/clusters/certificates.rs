@@ -46,6 +46,7 @@ async fn renewals_ca_rotation_and_upgrade_do_not_disrupt_rollouts() {
     let started = Instant::now();
     let urls = urls(&fleet).await;
     fleet.enroll(&fleet.members[0], &["--hub-url", &urls]).await;
+    fleet.assert_clean_logs();
     // The agent is preinstalled, as by Helm, and waits for its Secret.
     let (member, agent) = (
         &fleet.members[1],

@@ -20,6 +20,14 @@ fn crd(properties: &Value) -> Value {
     object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "databases.data.example.com", json!({"spec": spec}))
 }
 
+fn volume_snapshot_crd() -> Value {
+    let mut crd = crd(&json!({"spec": {"type": "object"}}));
+    crd["metadata"]["name"] = json!("volumesnapshots.snapshot.storage.k8s.io");
+    crd["spec"]["group"] = json!("snapshot.storage.k8s.io");
+    crd["spec"]["names"] = json!({"kind": "VolumeSnapshot", "plural": "volumesnapshots"});
+    annotate(crd, "api-approved.kubernetes.io", "https://github.com/kubernetes-csi/external-snapshotter/pull/814")
+}
+
 fn database(name: &str) -> Value {
     object("data.example.com/v1", "Database", name, json!({}))
 }
@@ -114,17 +122,52 @@ fn rule_20_scaling_down_deletes_no_claims() {
 }
 
 #[test]
+fn rule_20_change_whose_rollback_would_delete_claims_is_held() {
+    shared::ONE.run(async |playground| {
+        let release = Release { playground, name: "data-held" };
+        let mut ledger = deployment("v1");
+        ledger["kind"] = json!("StatefulSet");
+        ledger["spec"]["replicas"] = json!(0);
+        ledger["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim_spec()}]);
+        ledger["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenScaled": "Delete"});
+        release.roll_out(&[ledger.clone()], 1, Phase::Succeeded).await;
+        for (field, value, policy, cause) in [
+            ("ordinals", json!({"start": 1}), json!({"whenScaled": "Retain"}), "first ordinal from 0 to 1"),
+            ("serviceName", json!("other"), json!({"whenDeleted": "Delete"}), "a rollback could not replace"),
+        ] {
+            let mut next = annotate(ledger.clone(), FORCE_ANNOTATION, "enabled");
+            next["spec"][field] = value;
+            next["spec"]["persistentVolumeClaimRetentionPolicy"] = policy;
+            release.apply(&[next], "").await;
+            release.wait_for_report(ReportOutcome::Rejected, cause).await;
+        }
+        assert_eq!(release.get("statefulset/app", ".metadata.generation").await, "1");
+    });
+}
+
+#[test]
 fn rule_20_rollback_is_incomplete_while_a_kept_workload_runs() {
     shared::ONE.run(async |playground| {
         let release = Release { playground, name: "data-kept" };
         release.roll_out(&[config("app", "one")], 1, Phase::Succeeded).await;
         let kept = annotate(deployment("v2"), "helm.sh/resource-policy", "keep");
-        release.roll_out(&[config("app", "two"), kept], 2, Phase::Succeeded).await;
+        let backup = object("snapshot.storage.k8s.io/v1", "VolumeSnapshot", "backup", json!({}));
+        let added_hook = hook(config("added", "hook"), "pre-upgrade");
+        let kept_hook = annotate(hook(config("kept", "hook"), "pre-upgrade"), "helm.sh/resource-policy", "keep");
+        let second = [config("app", "two"), kept, volume_snapshot_crd(), backup, added_hook, kept_hook];
+        release.roll_out(&second, 2, Phase::Succeeded).await;
+        assert_eq!(release.get("configmap/added", ".data.value").await, "hook");
+        // Agents cache every assignment, so inline manifests in them would let one team exhaust the cache.
+        let assigned = release.get("rolloutassignments/data-kept", ".spec.manifests").await;
+        assert!(assigned.contains("hash") && !assigned.contains("app:v2"), "{assigned}");
         release.roll_back().await;
         release.wait_for_report(ReportOutcome::Progressing, "still runs the rejected revision").await;
         assert_eq!(release.get("configmap/app", ".data.value").await, "one");
         release.kubectl(&["scale", "deployment/app", "--replicas=0"]).await;
         release.wait_for_run(2, Phase::RolledBack).await;
+        assert_eq!(release.get("configmap/added", ".data.value").await, "");
+        assert_eq!(release.get("configmap/kept", ".data.value").await, "hook");
+        assert_eq!(release.get("volumesnapshots/backup", ".metadata.name").await, "backup");
     });
 }
 
@@ -150,6 +193,24 @@ fn rule_17_rollback_restores_deleted_replaced_and_hook_objects() {
             release.wait_for_run(run, Phase::RolledBack).await;
             assert_eq!(release.get("service/app", ".spec.clusterIP").await, "None");
             assert_eq!(release.get("configmap/settings", ".data.value").await, "one");
+        }
+    });
+}
+
+#[test]
+fn rule_17_rollback_restores_the_hook_object_of_the_accepted_revision() {
+    shared::ONE.run(async |playground| {
+        let release = Release { playground, name: "data-hooks" };
+        let settings = |value| hook(config("settings", value), "pre-install,pre-upgrade");
+        release.roll_out(&[config("app", "one"), settings("one")], 1, Phase::Succeeded).await;
+        release.roll_out(&[config("app", "one"), settings("two")], 2, Phase::Succeeded).await;
+        let temporary =
+            annotate(settings("three"), "helm.sh/hook-delete-policy", "before-hook-creation,hook-succeeded");
+        for (run, rejected) in [(3, settings("three")), (4, temporary)] {
+            release.roll_out(&[config("app", "one"), rejected], run, Phase::Succeeded).await;
+            release.roll_back().await;
+            release.wait_for_run(run, Phase::RolledBack).await;
+            assert_eq!(release.get("configmap/settings", ".data.value").await, "two");
         }
     });
 }

@@ -18,8 +18,12 @@ use crate::common::{V1, V2, V3, eventually};
 #[tokio::test(flavor = "multi_thread")]
 async fn install_enroll_and_first_rollout_succeed() {
     let fleet = InstalledFleet::empty("installation", &MEMBERS).await;
+    let node = fleet.hub.kubectl().ok(&["get", "nodes", "-o=name"]).await.unwrap();
+    fleet.hub.kubectl().ok(&["cordon", node.trim()]).await.unwrap();
     let base = repository().join("deploy/hub");
     fleet.hub.kubectl().ok(&["apply", "--server-side", "-k", base.to_str().unwrap()]).await.unwrap();
+    enroll_explains_an_unschedulable_controller(&fleet).await;
+    fleet.hub.kubectl().ok(&["uncordon", node.trim()]).await.unwrap();
     // Enroll immediately, as the guide does, before any controller is running.
     fleet.enroll(&fleet.members[0], &[]).await;
     // Enroll in two steps, as when no machine can reach both clusters.
@@ -30,6 +34,7 @@ async fn install_enroll_and_first_rollout_succeed() {
     // Without an address, the plugin connects through the hub's API server.
     let runs = fleet.plugin.ok(&["history", "first"]).await.unwrap();
     assert!(runs.contains("Succeeded"), "{runs}");
+    fleet.assert_clean_logs();
 
     team_rbac_from_guide_works(&fleet).await;
     metrics_require_permission(&fleet).await;
@@ -41,6 +46,16 @@ async fn install_enroll_and_first_rollout_succeed() {
     reenrolled_agent_reconnects(&fleet).await;
     crate::agent_permissions::printed_values_suffice_with_enroll_and_helm(&fleet).await;
     uninstall_leaves_no_stuck_finalizers(&fleet).await;
+}
+
+async fn enroll_explains_an_unschedulable_controller(fleet: &InstalledFleet) {
+    eventually("enroll to quote the scheduler", || async {
+        let output = fleet.plugin.run(&["enroll", MEMBERS[0], "--wait=0"]).await?;
+        assert!(!output.success, "{output:?}");
+        let is_explained = output.stderr.contains("pod global-controller-0 is Pending: 0/1 nodes are available");
+        Ok(if is_explained { Ok(()) } else { Err(output.stderr) })
+    })
+    .await;
 }
 
 /// Returns the RBAC guide's YAML block that contains the named object.

@@ -14,6 +14,7 @@ const AGENTLESS_MEMBER: &str = "prod-us";
 const HELM_INSTALL: &str = "helm install rollout-hub $CHART --namespace rollout-system --create-namespace";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn store_survives_scaling_volume_loss_and_upgrade_during_rollouts() {
     let (fleet, shell) = install("replicas", &[MEMBER]).await;
     let (epoch_before, generation) = (epoch(&fleet).await, fleet.generations().await[0]);

@@ -1,8 +1,9 @@
 //! Web checks through the service proxy of real API servers, and against sources of the hub.
 //!
-//! One HTTP server stands in for the simulated pods and for the sources.
+//! One HTTP server stands in for the simulated pods and for the sources. Another is a source with HTTPS.
 
 use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
 use axum::Json;
@@ -113,6 +114,34 @@ async fn create_deployment(playground: &Playground, member: &str, name: &str) {
     kubectl_on(playground, member, &["-n", "shop", "rollout", "status", "deployment", name]).await;
 }
 
+/// Returns a certificate like that of `openssl req -x509`, which has `CA:TRUE`, and its key.
+fn create_self_signed() -> (rcgen::Certificate, rcgen::KeyPair) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut parameters = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    (parameters.self_signed(&key).unwrap(), key)
+}
+
+/// Responds to every HTTPS request with `0.97`. Returns the address and the self-signed certificate.
+fn start_https_server() -> (String, String) {
+    let (certificate, key) = create_self_signed();
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap());
+    let config = Arc::new(config.unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("https://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        while let Ok((socket, _)) = listener.accept() {
+            let connection = rustls::ServerConnection::new(Arc::clone(&config)).unwrap();
+            let mut stream = rustls::StreamOwned::new(connection, socket);
+            if stream.read(&mut [0; 4096]).is_ok_and(|count| count > 0) {
+                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 4\r\n\r\n0.97");
+            }
+        }
+    });
+    (address, certificate.pem())
+}
+
 async fn start_server(playground: &Playground) -> Arc<Server> {
     let server = Arc::new(Server::default());
     let router = axum::Router::new().fallback(respond).with_state(Arc::clone(&server));
@@ -131,11 +160,17 @@ async fn start_server(playground: &Playground) -> Arc<Server> {
         let arguments: Vec<_> = command.split(' ').chain(["-n", "rollout-system"]).collect();
         playground.kubectl().ok(&arguments).await.unwrap();
     }
+    let (https, certificate) = start_https_server();
+    // The controllers already mount this Secret, so they need no restart.
+    let files = json!({"stringData": {"own.crt": certificate, "other.crt": create_self_signed().0.pem()}}).to_string();
+    playground.kubectl().ok(&["-n", "rollout-system", "patch", "secret", "alerts", "-p", &files]).await.unwrap();
     let address = format!("http://{}/base/", address_of(EAST));
     let headers = json!({"X-Api-Key": {"secretRef": {"name": "web", "key": "key"}}});
     let sources = json!([
         {"name": "api", "address": address, "headers": headers, "methods": ["GET", "POST"], "namespaces": ["shop"]},
         {"name": "anonymous", "address": address},
+        {"name": "self-signed", "address": https, "tls": {"caFile": "/etc/global-controller/alerts/own.crt"}},
+        {"name": "wrong-ca", "address": https, "tls": {"caFile": "/etc/global-controller/alerts/other.crt"}},
     ]);
     playground.configure(|config| config["web"]["sources"] = sources).await.unwrap();
     server
@@ -192,6 +227,7 @@ async fn rule_69_web_checks_pass_and_fail_only_on_evidence() {
         Box::pin(posts_arrive_without_exposing_credentials(&fleet)),
         Box::pin(false_conditions_roll_back(&fleet, &server)),
         Box::pin(errors_hold(&fleet, &server)),
+        Box::pin(wrong_ca_holds_before_any_change_and_self_signed_source_passes(&fleet)),
         Box::pin(agent_token_cannot_call_system_namespaces(&fleet)),
     );
     assert_check_is_shown(&fleet, "service-fails", r#"result.status = "degraded""#).await;
@@ -263,6 +299,16 @@ async fn errors_hold(playground: &Playground, server: &Server) {
     }))
     .await;
     assert_eq!(server.count("redirected"), 0);
+}
+
+async fn wrong_ca_holds_before_any_change_and_self_signed_source_passes(playground: &Playground) {
+    let checks = |source: &str| [(with(request("/number"), "source", source), "result >= 0.95")];
+    start(playground, "tls", EAST, &checks("wrong-ca")).await;
+    let held = wait_for_hold(playground, "tls", "SourceUnreachable").await;
+    assert_contains_all(&held.waiting_on.unwrap().message, &["not signed by"]);
+    assert_eq!(held.counts.assigned, 0);
+    apply(playground, &manifest("tls", EAST, &checks("self-signed"))).await;
+    wait_for_phase(playground, "tls", Phase::Succeeded).await;
 }
 
 async fn wait_for_hold(playground: &Playground, name: &str, reason: &str) -> crds::ClusterScopeRolloutStatus {

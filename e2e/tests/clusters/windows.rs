@@ -78,6 +78,7 @@ async fn check_invalid_windows(playground: &Playground, mut policy: Value) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_74_stages_wait_for_their_windows_across_a_leader_change() {
     shared::REPLICATED.run(async |playground| {
         label_member(playground, EAST, "env=dev").await;

@@ -60,10 +60,12 @@ async fn file_survives_an_omitted_stateful_set_a_late_rollback_and_a_replacement
     let all = rollout(&[database("Delete"), client("v1")], "{setWeight: 100}");
     let grant = "kubectl clusterrollout permissions -f - --apply --member-context prod-us-east";
     shell().run(&format!("{grant} <<'END'\n{all}\nEND")).await;
+    shell().run("kubectl -n rollout-agent rollout status daemonset/cluster-agent").await;
     roll_out(&[database("Delete")]).await;
     assert_eq!(write_note("a").await, "a");
 
-    push_release("forgetful", "--exit-code=5,--exit-after=25s").await;
+    // The agent prunes only while the revision is healthy, and under emulation the pod's status lags.
+    push_release("forgetful", "--exit-code=5,--exit-after=50s").await;
     apply(&rollout(&[client("forgetful")], "{setWeight: 100, pause: 600}")).await;
     DATABASE
         .wait_for_status(|status| {

@@ -1,7 +1,7 @@
 //! Keeps a return to an earlier state from losing data (rule 17). With a narrower CRD, the API server would drop the
 //! fields that users have set since. With fewer replicas, a `StatefulSet` may delete claims. No I/O.
 
-use crds::deletion::Retention;
+use crds::deletion::{Retention, allows_data_loss};
 use serde_json::Value;
 
 use super::DesiredObject;
@@ -17,6 +17,33 @@ pub(crate) fn keep_additions(target: &mut DesiredObject, live_objects: &LiveObje
     let Some(live) = live_objects.value(&target.object) else { return };
     let earlier = target.fields.as_mut().map_or(&mut target.manifest, |(_, values)| values);
     earlier.edit(|earlier| keep(earlier, &live));
+}
+
+/// Returns a version that a CRD has gained since `saved`, if a webhook converts it. After a rollback, the webhook's
+/// server may be gone or may not know the version.
+pub(crate) fn find_added_webhook_version<'a>(saved: &Value, live: &'a Value) -> Option<&'a str> {
+    if live["spec"]["conversion"]["strategy"] != "Webhook" {
+        return None;
+    }
+    let earlier = saved["spec"]["versions"].as_array()?;
+    let mut names = live["spec"]["versions"].as_array()?.iter().filter_map(|version| version["name"].as_str());
+    names.find(|name| !earlier.iter().any(|version| version["name"] == *name))
+}
+
+/// Returns why an update of a `StatefulSet`, or the rollback of that update, would delete the claims of some pods.
+pub(crate) fn find_lost_claims(target: &DesiredObject, live: &Value) -> Option<Retention> {
+    let next = &target.patch(live).unwrap_or_else(|| target.manifest.unpack());
+    let [from, to] = [live, next].map(|set| set["spec"]["ordinals"]["start"].as_i64().unwrap_or(0));
+    let deletes_claims = [live, next].iter().any(|set| {
+        set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete"
+            && set["spec"]["volumeClaimTemplates"].get(0).is_some()
+    });
+    if from != to && deletes_claims && !allows_data_loss(live) && !allows_data_loss(next) {
+        return Some(Retention::Data(format!(
+            "moving its first ordinal from {from} to {to} or back deletes volume claims"
+        )));
+    }
+    Retention::of_scaling(live, next)
 }
 
 fn keep_replicas(earlier: &mut Value, live: &Value) {

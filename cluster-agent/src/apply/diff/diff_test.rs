@@ -303,3 +303,50 @@ fn rule_19_objects_are_scaled_to_zero_if_no_workload_has_replicas() {
         assert_eq!(case.with_diff(|_, diff| diff.health().observation.scaled_to_zero), expected, "{replicas:?}");
     }
 }
+
+/// Returns the health during a rollback of one object, which is retained if it did not exist before.
+fn rollback_health(before: Option<&Value>, current: Value) -> Health {
+    let object = crds::Manifest(current.clone()).object();
+    let missing = SavedObject::capture(&object, None, FieldSet::default(), true);
+    let saved = SavedObject { fields: before.cloned().map(PackedJson::new), ..missing };
+    let mut case = Case::new(&[], &[]);
+    case.assignment.spec.intent = Intent::Rollback;
+    case.state.save_snapshot(None, ("before".to_owned(), &[saved]), false);
+    if before.is_none() {
+        case.state.mark_retained(&object);
+    }
+    case.live_objects.insert(&object, Some(LiveObject::new(current, Readiness::Ready)));
+    case.with_diff(|_, diff| diff.health())
+}
+
+#[test]
+fn rule_20_rollback_is_incomplete_while_an_added_crd_version_needs_a_webhook() {
+    let crd = |strategy: &str, versions: &[&str]| {
+        let versions: Vec<Value> = versions.iter().map(|name| json!({"name": name})).collect();
+        json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "valves.example.com"},
+            "spec": {"conversion": {"strategy": strategy}, "versions": versions}})
+    };
+    for (before, current, is_complete) in [
+        ("None", crd("Webhook", &["v1", "v2"]), false),
+        ("Webhook", crd("Webhook", &["v1", "v2"]), false),
+        ("Webhook", crd("Webhook", &["v1"]), true),
+        ("None", crd("None", &["v1", "v2"]), true),
+    ] {
+        let health = rollback_health(Some(&crd(before, &["v1"])), current);
+        assert_eq!(health.observation.healthy, is_complete, "{}", health.message);
+        assert_eq!(health.message.contains("keeps version v2"), !is_complete);
+    }
+}
+
+#[test]
+fn rule_20_remedy_for_a_retained_stateful_set_keeps_its_claims() {
+    for policy in ["Delete", "Retain"] {
+        let ledger = json!({"apiVersion": "apps/v1", "kind": "StatefulSet",
+            "metadata": {"namespace": "shop", "name": "ledger"},
+            "spec": {"replicas": 1, "volumeClaimTemplates": [{}],
+                "persistentVolumeClaimRetentionPolicy": {"whenScaled": policy}}});
+        let cause = rollback_health(None, ledger).cause.unwrap();
+        assert_eq!(cause.contains("whenScaled to Retain"), policy == "Delete", "{cause}");
+    }
+}

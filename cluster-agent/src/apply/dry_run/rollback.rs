@@ -1,10 +1,13 @@
 //! Dry-runs the rollback right after a change, so that an irreversible change is detected before the next member
 //! receives it.
 
-use super::staged;
+use futures::{StreamExt as _, stream};
+use tokio::sync::Semaphore;
+
+use super::{MAX_CONCURRENT_BYTES, dry_run_bytes, staged};
 use crate::apply::desired::{DesiredObject, preserve, rollback_targets};
 use crate::apply::errors::{SyncError, rejections};
-use crate::apply::{Applier, SyncContext};
+use crate::apply::{Applier, MAX_CONCURRENCY, SyncContext};
 use crate::cluster::{limits, objects};
 
 impl Applier {
@@ -16,10 +19,14 @@ impl Applier {
             preserve::keep_additions(target, &ctx.live_objects);
         }
         let mut rejected = Vec::new();
-        for target in &targets {
-            let Err(sync_error) = limits::hold_responses(self.dry_run_restore(ctx, target, &targets)).await else {
-                continue;
-            };
+        let capacity = Semaphore::new(MAX_CONCURRENT_BYTES as usize);
+        let requests: Vec<_> = targets
+            .iter()
+            .map(|target| limits::hold_responses(self.dry_run_restore(&capacity, ctx, target, &targets)))
+            .collect();
+        let mut responses = stream::iter(requests).buffered(MAX_CONCURRENCY);
+        while let Some(response) = responses.next().await {
+            let Err(sync_error) = response else { continue };
             match sync_error {
                 SyncError::Rejected(rejection) => rejected.push(rejection.to_string()),
                 sync_error @ SyncError::Failed(_) => return Err(sync_error),
@@ -30,10 +37,12 @@ impl Applier {
 
     async fn dry_run_restore(
         &self,
+        capacity: &Semaphore,
         ctx: &SyncContext<'_>,
         target: &DesiredObject,
         all_targets: &[DesiredObject],
     ) -> Result<(), SyncError> {
+        let _permit = capacity.acquire_many(dry_run_bytes(ctx, target)).await;
         let object = &target.object;
         // A rollback recreates objects that were pruned or are otherwise missing.
         let Some(live) = &ctx.live_objects.value(object) else { return Ok(()) };
@@ -49,7 +58,7 @@ impl Applier {
             Err(error)
                 if all_targets
                     .iter()
-                    .any(|other| staged::may_resolve(other, object, &error) && also_rolls_back(other)) =>
+                    .any(|other| staged::may_resolve_in_rollback(other, object, &error) && also_rolls_back(other)) =>
             {
                 Ok(())
             }

@@ -110,7 +110,7 @@ pub(crate) fn may_resolve(other: &DesiredObject, object: &ObjectRef, error: &Err
     let ObjectRef { kind, name, .. } = &other.object;
     let is_admission =
         ADMISSION_KINDS.contains(&(other.object.group(), kind.as_str())) && is_named_in_rejection(other, message);
-    let is_denied = error.is_forbidden() || message.contains("denied");
+    let is_denied = is_denial(error);
     let is_own_namespace = kind == "Namespace" && *name == object.namespace;
     // Matches "no PriorityClass with name slow was found" and "error looking up service account shop/web: …".
     let normalized = message.to_lowercase().replace(' ', "");
@@ -119,6 +119,16 @@ pub(crate) fn may_resolve(other: &DesiredObject, object: &ObjectRef, error: &Err
         || (is_admission && is_denied)
         || (is_own_namespace && is_denied)
         || (is_named && reports_missing(message))
+}
+
+/// Like [`may_resolve`], for restoring `other`. A restored CRD only accepts more values, which lifts no denial.
+pub(crate) fn may_resolve_in_rollback(other: &DesiredObject, object: &ObjectRef, error: &Error) -> bool {
+    may_resolve(other, object, error) && !(is_crd_for(other, object) && is_denial(error))
+}
+
+/// Returns true if authorization or admission denied the request.
+fn is_denial(error: &Error) -> bool {
+    error.is_forbidden() || error.rejection().is_some_and(|message| message.contains("denied"))
 }
 
 /// Returns true if the rejection names this admission object, or if its kind is never named in rejections.
@@ -312,5 +322,8 @@ mod tests {
         };
         assert!(may_resolve(&crd, &valve("plant.example.com"), &error));
         assert!(!may_resolve(&crd, &valve("other.example.com"), &error));
+        let denial = api_error(400, "admission webhook denied the request: cannot downgrade");
+        assert!(may_resolve_in_rollback(&crd, &valve("plant.example.com"), &error));
+        assert!(!may_resolve_in_rollback(&crd, &valve("plant.example.com"), &denial));
     }
 }

@@ -59,13 +59,17 @@ fn truncate_value(value: &Value) -> String {
 
 /// Formats the message for an object that the policy allows but the member's RBAC does not.
 pub(crate) fn not_enabled_message(object: &ObjectRef) -> String {
+    format!("{object}: {}", rbac_remedy(object))
+}
+
+fn rbac_remedy(object: &ObjectRef) -> String {
     let cause = if object.namespace.is_empty() {
         "ClusterRole is outdated"
     } else {
         "Role is outdated or was deleted with the namespace"
     };
     format!(
-        "{object}: the agent's {cause}; upgrade the member chart, or run kubectl clusterrollout permissions -f FILE --apply --member-context CONTEXT"
+        "the agent's {cause}; upgrade the member chart, or run kubectl clusterrollout permissions -f FILE --apply --member-context CONTEXT"
     )
 }
 
@@ -81,7 +85,8 @@ pub(crate) fn rejection_message(object: &ObjectRef, error: &Error) -> Option<Str
     // RBAC denials read "User … cannot patch resource …". Quotas and webhooks also return 403.
     let is_rbac_denial = error.is_forbidden() && message.contains(" cannot ") && message.contains(" resource ");
     if is_rbac_denial {
-        return Some(not_enabled_message(object));
+        // The remedy comes last, because a long message loses its middle.
+        return Some(format!("{object}: {message}; {}", rbac_remedy(object)));
     }
     Some(format!("{object}: {}", validation_message(error).unwrap_or_else(|| message.to_owned())))
 }
@@ -166,6 +171,7 @@ mod tests {
                 .unwrap()
                 .contains("deleted with the namespace; upgrade the member chart")
         );
+        assert!(rejection_message(&object(), &api_error(403, rbac)).unwrap().contains(rbac));
         let quota = "exceeded quota: pods";
         assert_eq!(
             rejection_message(&object(), &api_error(403, quota)).as_deref(),

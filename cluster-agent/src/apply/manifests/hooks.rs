@@ -4,10 +4,11 @@
 //! snapshot ─▶ missing Namespaces and CRDs ─▶ pre hooks ─▶ apply ─▶ ready ─▶ post hooks ─▶ prune ─▶ Healthy
 //! ```
 //!
-//! Drift repair and pruning never see hooks. A rollback restores the hook objects that existed, except Jobs and Pods.
+//! Drift repair and pruning never see hooks. A rollback restores or deletes hook objects, except Jobs and Pods.
 
 mod plan;
 mod requests;
+pub(super) mod rollback;
 
 use std::time::Instant;
 
@@ -16,9 +17,7 @@ use crds::{HookDeletePolicy, HookEvent, Intent, OnDrift, ReportOutcome, Workload
 use self::requests::HookState;
 use crate::apply::desired::{DesiredHook, order};
 use crate::apply::errors::{Error, SyncError};
-use crate::apply::field_set::FieldSet;
 use crate::apply::snapshot::hooks::HookProgress;
-use crate::apply::snapshot::{SavedObject, id};
 use crate::apply::state_machine::{self, Assessment, LiveState as _, NextStep};
 use crate::apply::{Applier, SyncContext};
 use crate::common::clock::now;
@@ -66,7 +65,7 @@ impl Applier {
                     return Err(SyncError::Rejected(rejection));
                 }
                 let event = plan::first_event(&ctx.desired, &ctx.live_objects);
-                let live_hash = id(&ctx.diff().capture_current());
+                let live_hash = ctx.diff().live_hash();
                 self.begin_change(ctx, live_hash).await?;
                 ctx.save_hook_objects();
                 self.begin_event(ctx, event).await?;
@@ -207,19 +206,11 @@ impl Applier {
 }
 
 impl SyncContext<'_> {
-    /// Adds the hook objects that outlive their event to the snapshot. Workloads may read them.
+    /// Adds the hook objects to the snapshot. An unreadable object must not be saved as missing.
     fn save_hook_objects(&mut self) {
-        for DesiredHook { target, settings } in &self.desired.hooks {
-            let (object, state) = (&target.object, &mut self.stored.state);
-            let is_temporary =
-                plan::runs_to_completion(object) || settings.delete_policies.contains(&HookDeletePolicy::Succeeded);
-            let Some(live) = self.live_objects.value(object).filter(|_| !is_temporary && !state.has_saved(object))
-            else {
-                continue;
-            };
-            let set = FieldSet::managed_in(&live).union(&FieldSet::content_of(&target.manifest.unpack()));
-            if let Some(snapshot) = &mut state.snapshot {
-                snapshot.objects.push(SavedObject::capture(object, Some(&live), set, false));
+        for hook in &self.desired.hooks {
+            if !self.unreadable_objects.iter().any(|(object, _)| object.is_same(&hook.target.object)) {
+                rollback::save_hook(&mut self.stored.state, hook, &self.live_objects);
             }
         }
     }

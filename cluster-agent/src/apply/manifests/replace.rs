@@ -79,7 +79,11 @@ impl Applier {
 
 fn reject_if_retained(object: &ObjectRef, retention: Option<Retention>) -> Result<(), Error> {
     let Some(reason) = retention else { return Ok(()) };
-    Err(Error::NotAllowed(format!("{object} cannot be replaced to change an immutable field, because {reason}")))
+    let remedy = match reason {
+        Retention::Data(_) if object.kind == "StatefulSet" => "; to keep the data, first roll out whenDeleted: Retain",
+        _ => "",
+    };
+    Err(Error::NotAllowed(format!("{object} cannot be replaced, because {reason}{remedy}")))
 }
 
 /// Returns true for a Job that the rollout has replaced. Restoring it would run an older migration again.

@@ -11,7 +11,7 @@ use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
 use crate::apply::field_set::FieldSet;
-use crate::apply::snapshot::{InventoryEntry, SavedObject, id, is_creator, uid};
+use crate::apply::snapshot::{InventoryEntry, SavedObject, is_creator, uid};
 use crate::apply::state_machine::{LiveState as _, apply_result_label, is_outcome_final};
 use crate::apply::{ATTEMPT_LIMIT, Applier, SyncContext};
 use crate::cluster::discovery::Kind;
@@ -33,7 +33,7 @@ impl Applier {
         ctx: &mut SyncContext<'_>,
         drifted: bool,
     ) -> Result<Option<String>, SyncError> {
-        let live_hash = id(&ctx.diff().capture_current());
+        let live_hash = ctx.diff().live_hash();
         if !ctx.desired.is_rollback {
             if let Some(rejection) = ctx.dry_runs.blocking_rejection() {
                 return ctx.is_propagating().then(|| Some(rejection.to_string())).ok_or(SyncError::Rejected(rejection));
@@ -111,7 +111,7 @@ impl Applier {
         {
             return Ok(());
         }
-        let live_hash = id(&ctx.diff().capture_current());
+        let live_hash = ctx.diff().live_hash();
         let is_unsaved =
             assignment.snapshot_id() == Some(live_hash.as_str()) && ctx.stored.state.snapshot(&live_hash).is_none();
         if is_unsaved || !ctx.desired.to_prune.is_empty() {

@@ -8,10 +8,12 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ListParams;
+use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Resource, ResourceExt as _};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 
 use crate::apply::Applier;
@@ -100,12 +102,42 @@ impl Applier {
     }
 }
 
-/// Returns true if the pods of one of the `retained` objects could not restart or find each other without `object`.
+/// Returns true if the pods of one of the `retained` objects need `object` to restart, to find each other, or to stay
+/// authorized and protected.
 pub(super) fn is_needed_by(object: &ObjectRef, retained: &[ObjectRef], live_objects: &LiveObjects) -> bool {
-    let neighbors = retained.iter().filter(|other| other.namespace == object.namespace && !other.is_same(object));
-    neighbors.filter_map(|other| live_objects.value(other)).any(|live| {
-        references_object(&live["spec"], object)
-            || (object.kind == "Service" && live["spec"]["serviceName"] == *object.name)
+    let Some(live) = live_objects.value(object) else { return false };
+    let mut neighbors =
+        retained.iter().filter(|other| object.namespace.is_empty() || other.namespace == object.namespace);
+    neighbors.any(|neighbor| {
+        let Some(other) = live_objects.value(neighbor) else { return false };
+        let template = &other["spec"]["template"];
+        match object.kind.as_str() {
+            "Service" => other["spec"]["serviceName"] == *object.name,
+            "NetworkPolicy" => selects_pods(&live["spec"]["podSelector"], template),
+            "PodDisruptionBudget" => selects_pods(&live["spec"]["selector"], template),
+            "RoleBinding" | "ClusterRoleBinding" => template["spec"]["serviceAccountName"]
+                .as_str()
+                .is_some_and(|account| binds_account(&live, &neighbor.namespace, account)),
+            "Role" | "ClusterRole" => {
+                other["roleRef"]["kind"] == *object.kind && other["roleRef"]["name"] == *object.name
+            }
+            _ => references_object(&other["spec"], object),
+        }
+    })
+}
+
+/// Returns true if a selector matches a pod template by its labels. A policy for all pods does not belong to one workload,
+/// and may be what a rollback has to remove.
+fn selects_pods(selector: &Value, template: &Value) -> bool {
+    let Ok(Ok(selector)) = LabelSelector::deserialize(selector).map(Selector::try_from) else { return false };
+    let labels = BTreeMap::<String, String>::deserialize(&template["metadata"]["labels"]);
+    !selector.selects_all() && labels.is_ok_and(|labels| selector.matches(&labels))
+}
+
+fn binds_account(binding: &Value, namespace: &str, name: &str) -> bool {
+    binding["subjects"].as_array().into_iter().flatten().any(|subject| {
+        let subject_namespace = subject.get("namespace").unwrap_or(&binding["metadata"]["namespace"]);
+        subject["kind"] == "ServiceAccount" && subject["name"] == name && subject_namespace == namespace
     })
 }
 
@@ -146,13 +178,7 @@ fn add_rbac_in_use(in_use: &mut BTreeMap<ObjectRef, String>, objects: &[ObjectRe
     let accounts: Vec<ObjectRef> = in_use.keys().filter(|object| object.kind == "ServiceAccount").cloned().collect();
     for binding in objects.iter().filter(|object| object.group() == RBAC_GROUP && object.kind.ends_with("Binding")) {
         let Some(live) = live_objects.value(binding) else { continue };
-        let is_subject = |account: &&ObjectRef| {
-            let subjects = live["subjects"].as_array().into_iter().flatten();
-            subjects.filter(|item| item["kind"] == "ServiceAccount").any(|item| {
-                let namespace = item["namespace"].as_str().unwrap_or(&binding.namespace);
-                (string_field(item, "name"), namespace) == (account.name.clone(), account.namespace.as_str())
-            })
-        };
+        let is_subject = |account: &&ObjectRef| binds_account(&live, &account.namespace, &account.name);
         let Some(account) = accounts.iter().find(is_subject) else { continue };
         in_use.insert(binding.clone(), account.to_string());
         let (kind, name) = (string_field(&live["roleRef"], "kind"), string_field(&live["roleRef"], "name"));
@@ -208,6 +234,33 @@ mod tests {
                 expected,
                 "{api_version} {kind}"
             );
+        }
+    }
+
+    #[test]
+    fn rule_20_retained_workload_keeps_its_permissions_and_policies() {
+        let template = json!({"metadata": {"labels": {"app": "db"}}, "spec": {"serviceAccountName": "db"}});
+        let binding = |name| {
+            json!({"metadata": {"namespace": "shop"}, "subjects": [{"kind": "ServiceAccount", "name": name}],
+                "roleRef": {"kind": "Role", "name": name}})
+        };
+        let has_app = json!({"key": "app", "operator": "Exists"});
+        let rows = [
+            ("StatefulSet", "db", json!({"spec": {"template": template}}), false),
+            ("RoleBinding", "db", binding("db"), true),
+            ("RoleBinding", "web", binding("web"), false),
+            ("Role", "db", json!({}), true),
+            ("Role", "web", json!({}), false),
+            ("NetworkPolicy", "db", json!({"spec": {"podSelector": {"matchLabels": {"app": "db"}}}}), true),
+            ("NetworkPolicy", "any", json!({"spec": {"podSelector": {"matchExpressions": [has_app]}}}), true),
+            ("NetworkPolicy", "all", json!({"spec": {"podSelector": {}}}), false),
+            ("PodDisruptionBudget", "web", json!({"spec": {"selector": {"matchLabels": {"app": "web"}}}}), false),
+        ];
+        let objects = rows.each_ref().map(|(kind, name, ..)| object_ref("v1", kind, "shop", name));
+        let values = rows.iter().map(|(_, _, value, _)| Some(LiveObject::new(value.clone(), Readiness::Unchecked)));
+        let live_objects = LiveObjects(objects.iter().cloned().zip(values).collect());
+        for (object, (.., is_needed)) in objects.iter().zip(&rows) {
+            assert_eq!(is_needed_by(object, &objects[..2], &live_objects), *is_needed, "{object}");
         }
     }
 

@@ -43,7 +43,7 @@ impl BundleStore {
                 // A slow member must not delay the small payloads of the others.
                 drop(slot);
             }
-            self.chunks.write(&mut head, data, bundle.as_bytes()).await.map_err(unavailable)?;
+            self.chunks.write(&mut head, data, bundle.as_bytes()).await.map_err(Error::BundleWrite)?;
         }
         self.cache.index_bundle(request, object_ids(&head));
         Ok(head)

@@ -113,6 +113,29 @@ impl InstalledFleet {
         self.hub.kubectl().ok(&wait).await.unwrap();
     }
 
+    /// Asserts that no pod has logged an error, a recovery, or a warning about a component that was still starting.
+    pub fn assert_clean_logs(&self) {
+        let mut logs = String::new();
+        for file in std::fs::read_dir(&self.setup.logs).unwrap().map(Result::unwrap) {
+            let name = file.file_name().into_string().unwrap();
+            if name.contains("global-controller") || name.contains("cluster-agent") {
+                logs += &std::fs::read_to_string(file.path()).unwrap();
+            }
+        }
+        assert!(logs.contains("initialized a new store") && logs.contains(r#""level":"INFO""#), "{logs}");
+        let alarming = [
+            r#""level":"ERROR""#,
+            "recovering",
+            "store loss",
+            "quorum loss",
+            "new store epoch",
+            "hub list failed",
+            "rejected a /raft",
+        ];
+        let lines: Vec<_> = logs.lines().filter(|line| alarming.iter().any(|text| line.contains(text))).collect();
+        assert!(lines.is_empty(), "{}", lines.join("\n"));
+    }
+
     /// Returns the IP addresses of the controller pods.
     pub async fn controller_ips(&self) -> Vec<String> {
         let path = "-o=jsonpath={range .items[*]}{.status.podIP} {end}";

@@ -40,6 +40,7 @@ pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
         {"apiGroups": ["apps"], "resources": ["deployments", "statefulsets"]},
         {"apiGroups": ["apiextensions.k8s.io"], "resources": ["customresourcedefinitions"]},
         {"apiGroups": ["data.example.com"], "resources": ["databases"]},
+        {"apiGroups": ["snapshot.storage.k8s.io"], "resources": ["volumesnapshots"]},
     ]);
     Options { cluster_manifests, analysis_jobs: job_rules(), ..Options::new(dir, 1, 1).named(&[EAST]) }
 });

@@ -54,6 +54,8 @@ pub(super) async fn rejection_before_any_change_waits_without_deadline(playgroun
     assert!(message.contains(".data.color is owned by 'kubectl"), "{message}");
     tokio::time::sleep(Duration::from_secs(8)).await;
     wait_for_reason(playground, "contested", "Rejected").await;
+    // The short deadline has served its purpose, and a busy machine would miss it.
+    let rollout = rollout.replace("progressDeadlineSeconds: 5,", "progressDeadlineSeconds: 120,");
     apply(playground, &rollout.replace("spec:\n  targetClusters", "spec:\n  forceConflicts: true\n  targetClusters"))
         .await;
     eventually("only the port conflict to be reported", || async {

@@ -3,7 +3,7 @@
 use crds::{HookDeletePolicy, HookEvent, ObjectRef, short_sha256};
 use serde_json::Value;
 
-use crate::apply::desired::{DesiredHook, DesiredObjects, order};
+use crate::apply::desired::{DesiredHook, DesiredObjects, order, runs_to_completion};
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::field_set::{entry_string, managed_entries};
 use crate::apply::snapshot::hooks::HookProgress;
@@ -50,18 +50,20 @@ pub(super) fn handle_existing(hook: &DesiredHook, live: &Value, token: Option<&s
     }
 }
 
+/// Decides what happens to an object that a hook would replace, but that must not be deleted.
+pub(super) fn handle_retained(object: &ObjectRef) -> Existing {
+    // Updating a snapshot would succeed without taking a new one.
+    let is_snapshot = ["VolumeSnapshot", "VolumeGroupSnapshot"].contains(&object.kind.as_str());
+    if is_snapshot || runs_to_completion(object) { Existing::Avoid } else { Existing::Update }
+}
+
 /// Returns true if deletion policies apply to the object.
 pub(super) fn may_delete(object: &ObjectRef, live: &Value) -> bool {
     order::may_delete(object) && is_created_by_agent(live)
 }
 
-fn is_created_by_agent(live: &Value) -> bool {
+pub(super) fn is_created_by_agent(live: &Value) -> bool {
     managed_entries(live).any(|entry| entry_string(entry, "manager") == CREATE_MANAGER)
-}
-
-/// Returns true for a Job or Pod. A hook of any other kind has succeeded once its object exists.
-pub(super) fn runs_to_completion(object: &ObjectRef) -> bool {
-    is_job(object) || (object.group(), object.kind.as_str()) == ("", "Pod")
 }
 
 /// Returns the name for a hook whose own name is taken. It has at most 63 characters, the limit for a Job.
@@ -166,5 +168,11 @@ mod tests {
             let progress = HookProgress::new(event, &assignment(1).spec, 0);
             assert_eq!(awaits_objects(&[hook("Job", annotation)], &progress, 600, now), expected, "{event} {now}");
         }
+    }
+
+    #[test]
+    fn rule_64_retained_snapshot_is_taken_again_under_another_name() {
+        let actions = ["VolumeSnapshot", "Job", "ConfigMap"].map(|kind| handle_retained(&hook(kind, "").target.object));
+        assert_eq!(actions, [Existing::Avoid, Existing::Avoid, Existing::Update]);
     }
 }

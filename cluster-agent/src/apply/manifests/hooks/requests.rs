@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::plan::{self, CREATE_MANAGER, Existing, TTL_POINTER, UPDATE_MANAGER};
 use crate::apply::change_log::WritePurpose;
-use crate::apply::desired::{DesiredHook, DesiredObject};
+use crate::apply::desired::{DesiredHook, DesiredObject, runs_to_completion};
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{Error, rejections};
@@ -92,7 +92,7 @@ impl Applier {
     /// Returns the state of a started hook.
     pub(super) async fn check_hook(&self, hook: &DesiredHook, started: &StartedHook) -> Result<HookState, Error> {
         let object = &hook.target.object;
-        if !plan::runs_to_completion(object) {
+        if !runs_to_completion(object) {
             return Ok(HookState::Succeeded);
         }
         let Some((_, kind, live)) = self.read_started(hook, started).await? else {
@@ -153,7 +153,7 @@ impl Applier {
             if let (Some(live), Some(Existing::Replace)) = (&live, action)
                 && self.find_retention(&object, live).await?.is_some()
             {
-                action = Some(if plan::runs_to_completion(&object) { Existing::Avoid } else { Existing::Update });
+                action = Some(plan::handle_retained(&object));
             }
             if action != Some(Existing::Avoid) {
                 return Ok(Some(Slot { object, kind, existing: live.zip(action) }));

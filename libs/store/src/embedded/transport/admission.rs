@@ -35,7 +35,12 @@ impl Rejection {
 
 impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
-        tracing::warn!(status = self.status.as_u16(), reason = self.reason, "rejected a /raft request");
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+            // Expected while a replica starts or stops. The client retries, or reports the reason.
+            tracing::info!(reason = self.reason, "not ready for a /raft request");
+        } else {
+            tracing::warn!(status = self.status.as_u16(), reason = self.reason, "rejected a /raft request");
+        }
         (self.status, self.reason).into_response()
     }
 }
@@ -109,6 +114,11 @@ pub(crate) fn authorize_current_replica(shared: &ReplicaState, parts: &Parts) ->
         return Err(Rejection::new(StatusCode::SERVICE_UNAVAILABLE, "store is not bootstrapped yet"));
     }
     check_cluster(shared, parts)?;
+    // Peers connect as soon as the handshake shows a formation, which is before the roster is loaded.
+    if shared.roster.borrow().members.is_empty() {
+        shared.unknown_peer_seen.notify_one();
+        return Err(Rejection::new(StatusCode::SERVICE_UNAVAILABLE, "membership is not loaded yet"));
+    }
     let incarnation = header_str(&parts.headers, INCARNATION_HEADER).and_then(|text| text.parse::<u64>().ok());
     let Some(peer) = shared.peer_by_name(&name) else {
         shared.unknown_peer_seen.notify_one();
