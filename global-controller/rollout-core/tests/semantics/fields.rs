@@ -4,7 +4,7 @@
 use crds::{AssignedManifests, Intent, Phase};
 use rollout_core::{HubMember, Reachability, preview};
 
-use crate::simulation::metrics::{configured, single_value};
+use crate::simulation::metrics::single_value;
 use crate::simulation::{Simulation, Spec};
 
 const APPLICATION: &str = "apiVersion: argoproj.io/v1alpha1, kind: Application, namespace: argocd, name: checkout";
@@ -70,10 +70,9 @@ fn on_hub(members: usize) -> Simulation {
 fn rule_28_prometheus_counts_the_restarts_behind_an_object_on_the_hub() {
     for (restarts, phase) in [(2.0, Phase::Succeeded), (3.0, Phase::RolledBack)] {
         let mut sim = on_hub(2);
-        sim.gates = configured();
-        sim.gates.success_rate = rollout_core::DefaultRate::default();
         let workloads = ["web", "api"].map(|name| format!("{{kind: Deployment, namespace: shop, name: {name}}}"));
         sim.set_analysis(&format!("{{successRate: {{workloads: [{}]}}}}", workloads.join(", ")));
+        sim.gates.success_rate = rollout_core::DefaultRate::default();
         sim.stub_metric("container-restarts:Deployment:shop:api", Some("m01"), single_value(restarts));
         sim.run_for(300);
         assert_eq!(sim.phase(), phase, "{}", sim.message());
